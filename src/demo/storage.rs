@@ -196,7 +196,8 @@ fn volume_json(sim: &Sim, node: &str, name: &str) -> Value {
     json!({
         "Name": name,
         "Driver": "local",
-        "Mountpoint": format!("/var/lib/docker/volumes/{name}/_data"),
+        // A client on this machine must not find a real volume there.
+        "Mountpoint": format!("/simulated/docker/volumes/{name}/_data"),
         "Labels": sim.storage_of(node).created_volumes.get(name),
         "Options": null,
         "Scope": "local",

@@ -9,6 +9,15 @@ use super::{
     storage,
 };
 
+/// The files that each volume starts with. A directory has no content.
+const SAMPLE_FILES: [(&str, Option<&[u8]>); 5] = [
+    ("NOTES.txt", Some(b"The last export is in exports/.\nIt was checked against production.\n")),
+    ("app.conf", Some(b"listen = 0.0.0.0:5432\nuser = shop\npassword = correct-horse-battery\n")),
+    ("exports", None),
+    ("exports/orders.csv", Some(b"id,customer,total\n1001,ada,49.90\n1002,grace,12.00\n")),
+    ("exports/orders.dump", Some(b"PGDMP\x01\x0e\0\x04\x08")),
+];
+
 fn parse(body: &[u8]) -> Result<Value, ApiError> {
     serde_json::from_slice(body).map_err(|error| api_error(400, error.to_string()))
 }
@@ -36,6 +45,9 @@ pub(super) fn create_helper(sim: &mut Sim, node: &str, name: &str, body: &[u8]) 
     if !storage.created_volumes.contains_key(volume) {
         let data = format!("The simulated data of {volume}.\n").repeat(1_000).into_bytes();
         files.insert(format!("{target}/data").into(), Some(data));
+        for (path, content) in SAMPLE_FILES {
+            files.insert(format!("{target}/{path}").into(), content.map(<[u8]>::to_vec));
+        }
     }
     storage.volume_files.entry(volume.to_owned()).or_insert(files);
     storage.helpers.insert(name.to_owned(), (volume.to_owned(), spec["Labels"].clone()));

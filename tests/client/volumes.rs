@@ -109,3 +109,38 @@ async fn archive_inside_one_directory_replaces_other_data_only_with_strip_compon
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_are_listed_and_copied_without_creating_a_volume_or_leaving_a_helper() {
+    let (demo, dir) = serve("calm", &[]);
+    let host = host(&demo);
+    let before = volume(&host, "ls --json").await.1;
+
+    let (code, out, err) = volume(&host, "files shop_db_data_old:/exports --json").await;
+    assert_eq!(code, 0, "{err}");
+    let listing: Value = serde_json::from_str(&out).unwrap();
+    assert_eq!((&listing["node"], &listing["complete"]), (&"mgr-1".into(), &true.into()));
+    let files = listing["files"].as_array().unwrap();
+    assert_eq!(
+        Vec::from_iter(files.iter().map(|file| &file["name"])),
+        ["orders.csv", "orders.dump"]
+    );
+
+    let copy = format!("cp shop_db_data_old:/exports {}", dir.path().display());
+    assert_eq!(volume(&host, &copy).await.0, 0);
+    let copied = fs::read(dir.path().join("exports/orders.csv")).unwrap();
+    assert_eq!(files[0]["size_bytes"], copied.len());
+
+    for (line, expected) in [
+        ("files missing --node mgr-1", 1),
+        ("files shop_db_data_old:/missing", 1),
+        ("files shop_db_data_old:/app.conf", 1),
+        ("files :/exports", 64),
+        ("files shop_db_data_old --read-only", 4),
+        ("cp shop_db_data_old:/app.conf -", 64),
+    ] {
+        let (code, out, err) = volume(&host, line).await;
+        assert_eq!((code, &*out), (expected, ""), "{line}: {err}");
+    }
+    assert_eq!(volume(&host, "ls --json").await.1, before);
+}

@@ -64,6 +64,7 @@ mod triage;
 mod trouble_in_sight;
 mod usage;
 mod views;
+mod volume_files;
 mod wall;
 mod why;
 

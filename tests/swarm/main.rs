@@ -80,6 +80,7 @@ mod triage;
 mod usage;
 mod versions;
 mod virtual_machine;
+mod volume_files;
 mod volumes;
 mod watching;
 mod wiring;

@@ -6,7 +6,7 @@ use super::{
     logs, losses, maintenance, monitor, networks, node_reach, nodes, notation, objects, plans,
     production, proxy, quorum, reach, registry, releases, rollouts, rotation, sent,
     service_commands, shell, stacks, swarm_page, tasks, triage, usage, versions, virtual_machine,
-    volumes, watching, wiring, writes,
+    volume_files, volumes, watching, wiring, writes,
 };
 
 pub struct Scenario {
@@ -269,6 +269,10 @@ pub const REGULAR: &[Scenario] = &[
     shared(
         "volumes: a backup of an empty copy keeps the good archive",
         volumes::backup_of_a_stray_keeps_the_archive,
+    ),
+    shared(
+        "volumes: files are listed and copied, and no link is followed",
+        volume_files::lists_and_copies_without_following_links,
     ),
     shared("volumes: an image is copied between engines", volumes::image_reaches_other_engines),
     fresh(

@@ -1,6 +1,7 @@
 //! Where the data of local volumes is, and which of its copies are current.
 
 mod data_location;
+mod files;
 mod lineage;
 pub(super) mod stays;
 mod stray;
@@ -9,6 +10,10 @@ mod transfer;
 pub use data_location::{
     Copies, CopyState, CopySummary, DataLocation, SplitVolume, Storage, VolumeUse, last_task_node,
     locate_data, split_volumes, started_tasks,
+};
+pub use files::{
+    DirectoryListing, FileKind, FileStart, ListingLimit, MAX_LISTED_ARCHIVE_BYTES,
+    MAX_LISTED_FILES, MAX_PREVIEW_BYTES, VolumeContent, VolumeFile,
 };
 pub use lineage::{Lineage, Source};
 pub use stays::{STRAY_WARNING_PERIOD, Stay};

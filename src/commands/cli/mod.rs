@@ -164,7 +164,7 @@ pub enum CliCommand {
         #[command(subcommand)]
         command: ImageCommand,
     },
-    /// List, back up, restore and remove volumes
+    /// List, browse, back up, restore and remove volumes
     Volume {
         /// The subcommand.
         #[command(subcommand)]

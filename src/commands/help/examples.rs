@@ -38,6 +38,8 @@ pub const EXAMPLES: &[&str] = &[
     "prune --node node3 --build-cache",
     "image copy shop/api:1.8 --from node1 --to node2",
     "volume ls",
+    "volume files shop_dbdata:/base",
+    "volume cp shop_dbdata:/postgresql.conf .",
     "volume backup shop_dbdata --stop -o db.tar.gz",
     "volume restore shop_dbdata db.tar.gz --replace",
     "volume rm shop_dbdata --node node3",

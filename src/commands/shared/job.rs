@@ -7,7 +7,11 @@ use skep_action::plan::{
     task::{CopyDirection, TaskOperation, TaskPlan, TaskRequest, TaskWarning},
     transfer::{Transfer, TransferRequest},
 };
-use skep_cluster::{Store, grant::ClusterNo};
+use skep_cluster::{
+    Store,
+    grant::{ClusterNo, ShellGrant, WriteGrant},
+    volumes::VolumeContent,
+};
 use skep_config::FailOn;
 use skep_session::{
     Needs,
@@ -15,7 +19,7 @@ use skep_session::{
     direct::DirectSession,
     job::{Job, JobOutcome, JobServices, archive_source, inspect_archive, review_output},
     lifecycle::{MAX_PLANS, OperationError, Revision},
-    terminal::{ExitSignals, relay_job},
+    terminal::{ExitSignals, RelayedJob, relay_job},
 };
 
 use super::unread_input::UnreadInput;
@@ -41,24 +45,63 @@ struct FailureCodes {
     unknown: u8,
 }
 
+impl FailureCodes {
+    fn of(request: &TaskRequest) -> Self {
+        match request {
+            TaskRequest::Run { .. } | TaskRequest::ExecAll { .. } => {
+                Self { not_started: NOT_STARTED, unknown: UNREACHABLE }
+            }
+            TaskRequest::Restart { .. }
+            | TaskRequest::Copy { .. }
+            | TaskRequest::Transfer(_)
+            | TaskRequest::Browse(_) => Self { not_started: FAILED, unknown: FAILED },
+        }
+    }
+}
+
+/// The grants of a job. A dry run has none.
+pub type JobGrants = Option<(WriteGrant, ShellGrant)>;
+
+/// Returns the grants for the subcommand `name`.
+pub fn grants_for(cx: &CommandContext<'_>, name: &str, args: ConfirmArgs) -> Result<JobGrants> {
+    let cluster = cx.cluster()?;
+    if args.dry_run {
+        return Ok(None);
+    }
+    let grants = command_grants(cluster);
+    grants
+        .map(Some)
+        .with_context(|| format!("'skep {name}' is disabled in read-only mode"))
+        .exit_code(READ_ONLY)
+}
+
 /// Plans `request`, and runs it after confirmation.
 pub async fn run(cx: &CommandContext<'_>, request: TaskRequest, args: ConfirmArgs) -> Result<u8> {
-    let own = FailureCodes { not_started: FAILED, unknown: FAILED };
-    let passed_on = FailureCodes { not_started: NOT_STARTED, unknown: UNREACHABLE };
-    let (name, codes) = match &request {
-        TaskRequest::Restart { .. } => ("task restart", own),
-        TaskRequest::Copy { .. } => ("cp", own),
-        TaskRequest::Transfer(request) => (request.command_name(), own),
-        TaskRequest::Run { .. } => ("run", passed_on),
-        TaskRequest::ExecAll { .. } => ("exec", passed_on),
+    let name = match &request {
+        TaskRequest::Restart { .. } => "task restart",
+        TaskRequest::Copy { .. } => "cp",
+        TaskRequest::Transfer(request) => request.command_name(),
+        TaskRequest::Run { .. } => "run",
+        TaskRequest::ExecAll { .. } => "exec",
+        TaskRequest::Browse(_) => "volume files",
     };
+    let grants = grants_for(cx, name, args)?;
+    let session =
+        cx.open(needs_of(&request)).await.exit_code(FailureCodes::of(&request).unknown)?;
+    run_in(cx, (session, grants), request, args, |_| Ok(0)).await
+}
+
+/// Like [`run`], in a session that is already open. If the job reads a volume, `report` prints its
+/// content and returns the exit code.
+pub async fn run_in(
+    cx: &CommandContext<'_>,
+    (mut session, grants): (DirectSession, JobGrants),
+    request: TaskRequest,
+    args: ConfirmArgs,
+    report: impl FnOnce(VolumeContent) -> Result<u8>,
+) -> Result<u8> {
     let cluster = cx.cluster()?;
-    let grants = if args.dry_run { None } else { command_grants(cluster) };
-    if grants.is_none() && !args.dry_run {
-        let error = anyhow!("'skep {name}' is disabled in read-only mode");
-        return Err(error).exit_code(READ_ONLY);
-    }
-    let mut session = cx.open(needs_of(&request)).await.exit_code(codes.unknown)?;
+    let codes = FailureCodes::of(&request);
     // What the local files add to the plan must not look like a change in the cluster, so the later
     // check compares plans without it.
     let mut cluster_plan = make_plan(&mut session, &request, codes).await?;
@@ -128,12 +171,15 @@ pub async fn run(cx: &CommandContext<'_>, request: TaskRequest, args: ConfirmArg
     let mut signals = ExitSignals::new()?;
     let mut signal_code = None;
     let interrupted = async || signal_code = Some(signals.next().await);
-    let (outcome, write_error) = relay_job(job, interrupted).await;
+    let RelayedJob { outcome, write_error, content } = relay_job(job, interrupted).await;
     terminate_shells(open_shells, shell_warnings, TERMINATE_TIMEOUT).await;
     input.check_again();
     let write_error = write_error.filter(|error| error.kind() != std::io::ErrorKind::BrokenPipe);
     match (outcome, write_error) {
         (JobOutcome::Done(message), _) => {
+            if let Some(content) = content {
+                return report(content);
+            }
             print_notices(&[message]);
             doubt.map(|()| 0)
         }
@@ -158,9 +204,10 @@ fn needs_of(request: &TaskRequest) -> Needs {
             let tasks = [source, destination].into_iter().filter_map(|path| path.split_once(':'));
             Needs::services(&Vec::from_iter(tasks.map(|(task, _)| task.to_owned())))
         }
-        TaskRequest::Restart { .. } | TaskRequest::Run { .. } | TaskRequest::Transfer(_) => {
-            Needs::specs()
-        }
+        TaskRequest::Restart { .. }
+        | TaskRequest::Run { .. }
+        | TaskRequest::Transfer(_)
+        | TaskRequest::Browse(_) => Needs::specs(),
     }
 }
 
@@ -250,7 +297,7 @@ fn defer_doubt(reviewer: &mut Reviewer, plan: &TaskPlan, store: &Store) -> Resul
 /// Returns true for the operations that, like `skep exec`, need confirmation only in production.
 fn is_routine(plan: &TaskPlan) -> bool {
     match &plan.operation {
-        TaskOperation::ExecAll(_) => true,
+        TaskOperation::ExecAll(_) | TaskOperation::Browse(_) => true,
         TaskOperation::Copy(copy) => copy.direction == CopyDirection::FromTask,
         TaskOperation::Restart(_) | TaskOperation::Run(_) | TaskOperation::Transfer(_) => false,
     }

@@ -1,6 +1,7 @@
 //! `skep volume`: lists and removes the copies of volumes.
 
 mod archive;
+mod files;
 
 use anyhow::{Context, Result, anyhow};
 use serde_json::{Value, json};
@@ -17,7 +18,10 @@ use skep_cluster::{
 };
 use skep_session::{Needs, access::survey_nodes};
 
-use self::archive::{BackupArgs, RestoreArgs};
+use self::{
+    archive::{BackupArgs, RestoreArgs},
+    files::{CopyArgs, FilesArgs},
+};
 use crate::{
     CommandContext, prune,
     shared::{
@@ -39,6 +43,10 @@ pub enum VolumeCommand {
         #[arg(long)]
         json: bool,
     },
+    /// List the files in a directory of a volume
+    Files(FilesArgs),
+    /// Copy a file or a directory out of a volume
+    Cp(CopyArgs),
     /// Write a volume to a .tar.gz archive
     Backup(BackupArgs),
     /// Create a volume from a .tar or .tar.gz archive
@@ -61,6 +69,8 @@ pub enum VolumeCommand {
 pub async fn run(cx: &CommandContext<'_>, command: &VolumeCommand) -> Result<u8> {
     match command {
         VolumeCommand::Ls { json } => list(cx, *json).await,
+        VolumeCommand::Files(args) => files::list(cx, args).await,
+        VolumeCommand::Cp(args) => files::copy(cx, args).await,
         VolumeCommand::Backup(args) => archive::back_up(cx, args).await,
         VolumeCommand::Restore(args) => archive::restore(cx, args).await,
         VolumeCommand::Rm { name, node, confirm } => remove(cx, name, node, *confirm).await,

@@ -13,7 +13,7 @@ use tar::{Archive, Builder, EntryType, Header};
 
 use crate::{
     http::response::{ApiError, ApiResult, api_error, build_response},
-    sim::{Files, Sim},
+    sim::{Files, SECOND, Sim},
 };
 
 /// The directory bit of Go's `fs.FileMode`.
@@ -50,13 +50,14 @@ fn not_found(path: &str, container: &str) -> ApiError {
 
 /// Handles `GET /containers/{id}/archive`.
 pub(crate) fn read(sim: &mut Sim, node: &str, container: &str, path: &str) -> ApiResult {
+    let modified = (sim.story_started_at / SECOND).unsigned_abs();
     let files = files_of(sim, node, container)?;
     let stat = match files.get(Path::new(path)).ok_or_else(|| not_found(path, container))? {
         Some(data) => json!({ "size": data.len(), "mode": 0o644, "linkTarget": "" }),
         None => json!({ "size": 4096, "mode": MODE_DIR | 0o755, "linkTarget": "" }),
     };
-    let archive =
-        pack(files, Path::new(path)).map_err(|error| api_error(500, error.to_string()))?;
+    let archive = pack(files, Path::new(path), modified)
+        .map_err(|error| api_error(500, error.to_string()))?;
     let mut response = build_response(StatusCode::OK, archive);
     if let Ok(stat) = HeaderValue::from_str(&STANDARD.encode(stat.to_string())) {
         response.headers_mut().insert("x-docker-container-path-stat", stat);
@@ -64,7 +65,7 @@ pub(crate) fn read(sim: &mut Sim, node: &str, container: &str, path: &str) -> Ap
     Ok(response)
 }
 
-fn pack(files: &Files, root: &Path) -> io::Result<Vec<u8>> {
+fn pack(files: &Files, root: &Path, modified: u64) -> io::Result<Vec<u8>> {
     let mut builder = Builder::new(Vec::new());
     for (path, data) in files.iter().filter(|(path, _)| path.starts_with(root)) {
         let name = path.strip_prefix(root.parent().unwrap_or(root)).unwrap_or(path);
@@ -80,6 +81,7 @@ fn pack(files: &Files, root: &Path) -> io::Result<Vec<u8>> {
         let data = data.as_deref().unwrap_or_default();
         header.set_entry_type(kind);
         header.set_mode(mode);
+        header.set_mtime(modified);
         header.set_uid(0);
         header.set_gid(0);
         header.set_size(data.len() as u64);

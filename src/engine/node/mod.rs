@@ -10,6 +10,7 @@ mod disk_usage;
 mod host_contents;
 mod host_metrics;
 mod host_paths;
+mod host_programs;
 pub(super) mod journal;
 pub(super) mod log_file;
 mod proxy_files;
@@ -17,6 +18,7 @@ mod stats;
 mod storage;
 mod transfer;
 mod vitals;
+mod volume_files;
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,7 +28,8 @@ use skep_cluster::{Node, NodeId, Timestamp, hosts::Machine, volumes::EngineSetup
 
 pub use self::{
     archive::ArchiveStream,
-    attributes::{AttributeScan, HelperOutput, is_portable_attribute},
+    attributes::{AttributeScan, is_portable_attribute},
+    host_programs::HelperOutput,
     stats::ContainerCounters,
     transfer::HELPER_MOUNT,
 };

@@ -11,7 +11,7 @@ pub(crate) mod shell;
 pub use nodes::{
     NodeAccess, NodeAccessError, NodeAccessStatus, NodeEngines,
     facts::read_node_facts,
-    storage::{NodeReads, load_retained_images, read_disk_usage, read_images},
+    storage::{NodeReads, load_retained_images, read_disk_usage, read_images, read_volumes},
     survey::survey_nodes,
 };
 pub use shell::{

@@ -2,7 +2,9 @@
 
 use serde_json::Value;
 use skep_action::{audit::AuditRecord, plan::TaskContainer};
-use skep_cluster::{AuditResult, ListScope, ServiceId, Task, grant::WriteGrant};
+use skep_cluster::{
+    AuditResult, ListScope, ServiceId, Task, grant::WriteGrant, volumes::VolumeContent,
+};
 use skep_engine::{Engine, EngineError, Output, connect::CredentialStore};
 use tokio::sync::{mpsc, watch};
 
@@ -36,6 +38,8 @@ pub enum JobEvent {
         lines: Vec<OutputLine>,
     },
     Progress(CopyProgress),
+    /// What has been read from a volume. The job has yet to clean up.
+    Content(VolumeContent),
     /// A status message.
     Status(String),
     /// A problem that does not end the operation.

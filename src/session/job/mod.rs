@@ -5,6 +5,7 @@
 //! has changed. A failure therefore becomes the right `JobOutcome`, which decides the exit code,
 //! the audit result and the status in the Actions panel.
 
+mod browse;
 pub(crate) mod cleanup;
 mod context;
 mod copy;
@@ -12,6 +13,7 @@ mod exec_all;
 mod one_off;
 mod one_off_log;
 mod outcome;
+mod owner;
 mod progress;
 mod restart;
 mod stability;
@@ -92,5 +94,6 @@ async fn run(context: &JobContext, approved: &ApprovedTaskPlan) -> JobOutcome {
         TaskOperation::ExecAll(_) => exec_all::run(context, &approved.shells()).await,
         TaskOperation::Copy(copy) => copy::run(context, copy).await,
         TaskOperation::Transfer(plan) => Box::pin(transfer::run(context, plan)).await,
+        TaskOperation::Browse(read) => Box::pin(browse::run(context, read)).await,
     }
 }

@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use skep_cluster::volumes::VolumeContent;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use skep_action::plan::task::TaskOperation;
@@ -23,21 +24,27 @@ const INTERRUPT_DEBOUNCE: Duration = Duration::from_secs(2);
 /// Moves to the start of the line and erases it.
 const ERASE_LINE: &str = "\r\x1b[K";
 
-/// Runs `job` and prints its events. Returns its outcome, and the error that prevented writing its
-/// output, if any.
+/// The results of a job whose events have been printed.
+pub struct RelayedJob {
+    pub outcome: JobOutcome,
+    /// The error that prevented writing the job's output.
+    pub write_error: Option<io::Error>,
+    /// What the job has read from a volume. It has not been printed.
+    pub content: Option<VolumeContent>,
+}
+
+/// Runs `job` and prints its events.
 ///
 /// `interrupted` completes each time the user interrupts. The first time cancels the job, and a
 /// later one stops waiting for its cleanup.
-pub async fn relay_job(
-    job: Job,
-    mut interrupted: impl AsyncFnMut(),
-) -> (JobOutcome, Option<io::Error>) {
+pub async fn relay_job(job: Job, mut interrupted: impl AsyncFnMut()) -> RelayedJob {
     // A migration must not be killed halfway because `head` has closed the pipe.
     let needs_output = matches!(job.plan().operation, TaskOperation::ExecAll(_));
     let (cancel, canceled) = watch::channel(false);
     let events = job.start(canceled);
     let error = None;
-    let mut printer = Printer { events, cancel, needs_output, has_progress: false, error };
+    let mut printer =
+        Printer { events, cancel, needs_output, has_progress: false, error, content: None };
     let finished = tokio::select! {
         outcome = printer.print_until_finished() => Some(outcome),
         () = interrupted() => None,
@@ -65,7 +72,7 @@ pub async fn relay_job(
             }
         }
     };
-    (outcome, printer.error)
+    RelayedJob { outcome, write_error: printer.error, content: printer.content }
 }
 
 struct Printer {
@@ -77,6 +84,7 @@ struct Printer {
     has_progress: bool,
     /// The first error from writing the output.
     error: Option<io::Error>,
+    content: Option<VolumeContent>,
 }
 
 impl Printer {
@@ -100,6 +108,7 @@ impl Printer {
                     self.has_progress = true;
                 }
                 JobEvent::Progress(_) => {}
+                JobEvent::Content(content) => self.content = Some(content),
                 JobEvent::Status(message) | JobEvent::Warning(message) => {
                     self.notice(&message).await;
                 }

@@ -6,7 +6,7 @@ pub mod shell;
 pub mod signals;
 pub mod stdin_reader;
 
-pub use job_relay::relay_job;
+pub use job_relay::{RelayedJob, relay_job};
 pub use locale::is_utf8;
 pub use shell::{RawModeGuard, relay_io, shell_io_options};
 pub use signals::{ExitSignals, Interrupted, foreground};

@@ -38,6 +38,7 @@ pub enum ActionKind {
     RunOnce,
     ExecAll,
     CopyFiles,
+    BrowseVolume,
     BackUpVolume,
     RestoreVolume,
     MoveService,

@@ -57,6 +57,8 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("node logs", "node-logs"),
     ("task restart", "restart-task"),
     ("image copy", "copy-image"),
+    ("volume files", "files"),
+    ("volume cp", "files"),
     ("volume backup", "backup"),
     ("volume restore", "restore"),
     ("network check", "check-network"),

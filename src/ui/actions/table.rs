@@ -893,6 +893,16 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             ..DEFAULTS
         },
         Action {
+            kind: ActionKind::BrowseVolume,
+            id: "files",
+            keys: &["Ctrl-o"],
+            description: "browse the files in the volume",
+            footer: Some("files"),
+            contexts: &[Table],
+            writes: true,
+            ..DEFAULTS
+        },
+        Action {
             kind: ActionKind::BackUpVolume,
             id: "backup",
             keys: &["W"],
@@ -998,7 +1008,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             kind: ActionKind::CopyPage,
             id: "copy-page",
             keys: &["c"],
-            description: "copy the Compose file",
+            description: "copy the Compose file, or copy a file out of a volume",
             contexts: &[Page],
             ..DEFAULTS
         },

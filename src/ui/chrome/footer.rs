@@ -41,7 +41,7 @@ impl Priority {
         match action {
             ActionKind::Filter | ActionKind::OnlySeverity | ActionKind::Palette => Self::Essential,
             ActionKind::Create => Self::Low,
-            ActionKind::Shell => Self::Raised,
+            ActionKind::Shell | ActionKind::BrowseVolume => Self::Raised,
             ActionKind::Activate
             | ActionKind::Scale
             | ActionKind::Update

@@ -8,6 +8,7 @@
 pub(crate) mod cleanup;
 pub(crate) mod content;
 mod deferred;
+mod files;
 mod form;
 pub(crate) mod forward;
 mod lifecycle;

@@ -70,6 +70,8 @@ pub(crate) struct Pending {
     pub(super) recording: Option<(Token, OperationReview)>,
     /// The request that a confirmed plan waits for, and the keys that were pressed since.
     pub(super) typed_ahead: Option<(Token, Vec<KeyEvent>)>,
+    /// The jobs of the file browser that have not finished, including the canceled ones.
+    pub(super) volume_reads: Vec<Token>,
 }
 
 impl Pending {

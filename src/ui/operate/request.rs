@@ -36,6 +36,7 @@ impl Operator<'_> {
             OperatorRequest::PlanMaintenance(request) => self.plan_maintenance(request),
             OperatorRequest::PlanPrune(nodes, options) => self.prune_nodes(nodes, options),
             OperatorRequest::PlanSilence(request) => self.plan_silence(request),
+            OperatorRequest::ReadVolume(read) => self.read_volume(read),
             OperatorRequest::OpenForward(plan) => self.open_forward(plan),
             OperatorRequest::Review(review, notice) => self.review_boxed(review, notice),
 

@@ -117,6 +117,10 @@ impl Operator<'_> {
     }
 
     fn start_task(&mut self, approved: ApprovedTaskPlan) {
+        if matches!(approved.plan().operation, TaskOperation::Browse(_)) {
+            return self.start_volume_read(approved);
+        }
+
         self.popups.clear();
         let token = self.cluster.new_token();
         let plan = approved.plan();

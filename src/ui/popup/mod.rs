@@ -6,6 +6,7 @@ pub(crate) mod cleanup;
 pub(crate) mod contexts;
 pub(crate) mod copy;
 pub(crate) mod editor;
+pub(crate) mod files;
 pub(crate) mod form;
 pub(crate) mod help;
 pub(crate) mod image_updates;
@@ -36,6 +37,7 @@ pub(crate) use crate::popup::cleanup::CleanupPopup;
 pub(crate) use crate::popup::contexts::Contexts;
 pub(crate) use crate::popup::copy::CopyMenu;
 pub(crate) use crate::popup::editor::Editor;
+pub(crate) use crate::popup::files::FileBrowser;
 pub(crate) use crate::popup::form::{ArgumentForm, ServiceForm};
 pub(crate) use crate::popup::help::Help;
 pub(crate) use crate::popup::image_updates::ImageUpdates;
@@ -83,6 +85,8 @@ pub enum Popup {
     NewService(NewServiceMenu),
     /// A scrollable, read-only page.
     Page(Page),
+    /// The files inside a volume.
+    Files(Box<FileBrowser>),
     /// The list of key bindings.
     Help(Help),
     Palette(Palette),
@@ -117,6 +121,7 @@ impl Popup {
             Self::Page(_) | Self::Contexts(_) | Self::ImageUpdates(_) | Self::NetworkCheck(_) => {
                 true
             }
+            Self::Files(_) => true,
             Self::Help(help) => !help.is_typing,
             Self::Swarm(swarm) => !swarm.has_dialog(),
             _ => false,
@@ -153,6 +158,7 @@ impl Popup {
             Self::Silence(popup) => popup,
             Self::Cleanup(popup) => &**popup,
             Self::Editor(popup) => &**popup,
+            Self::Files(popup) => &**popup,
             Self::Form(popup) => &**popup,
             Self::NewService(popup) => popup,
             Self::NewNetwork(popup) => popup,
@@ -183,6 +189,7 @@ impl Popup {
             Self::Silence(popup) => popup,
             Self::Cleanup(popup) => &mut **popup,
             Self::Editor(popup) => &mut **popup,
+            Self::Files(popup) => &mut **popup,
             Self::Form(popup) => &mut **popup,
             Self::NewService(popup) => popup,
             Self::NewNetwork(popup) => popup,

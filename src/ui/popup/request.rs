@@ -10,6 +10,7 @@ use skep_action::plan::{
     PluginPlan, ShellPlan, SilenceRequest, Suggestion, Target,
     cleanup::{ApprovedCleanup, PruneOptions},
     maintenance::MaintenanceRequest,
+    task::VolumeRead,
 };
 use skep_cluster::{ConfigId, NodeId, ServiceId, Subject, grant::ClusterNo};
 use skep_config::{PluginMode, Theme};
@@ -123,6 +124,8 @@ pub(crate) enum OperatorRequest {
     PlanMaintenance(MaintenanceRequest),
     PlanPrune(Vec<NodeId>, PruneOptions),
     PlanSilence(SilenceRequest),
+    /// Reads from a volume for the file browser, or shows the plan if that needs a confirmation.
+    ReadVolume(VolumeRead),
     /// Starts a forward, or shows its plan if it needs a confirmation.
     OpenForward(ForwardPlan),
     /// Shows a plan that edits no spec, with an optional notice above it.

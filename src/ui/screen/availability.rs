@@ -95,7 +95,7 @@ impl ScreenState<'_> {
                     || cluster.operations.has_running_job()
                     || cluster.model.live().services().any(|s| s.transfer_target().is_some())
             }
-            ActionKind::BackUpVolume | ActionKind::RestoreVolume => {
+            ActionKind::BrowseVolume | ActionKind::BackUpVolume | ActionKind::RestoreVolume => {
                 matches!(self.subject(), Some(Subject::Volume(_)))
             }
             ActionKind::CopyImage => self.screen().selected_image().is_some(),

@@ -44,7 +44,7 @@ impl TerminalHandover<'_> {
                 }
                 must_exit = !wait_for_key(keys, exit_signals, true).await;
             };
-            let (outcome, _) = relay_job(job, interrupted).await;
+            let outcome = relay_job(job, interrupted).await.outcome;
             let message =
                 format!("skep: {}\nPress any key to return.\n", clean(&outcome.to_string()));
             must_exit = must_exit || print(&message).is_err();

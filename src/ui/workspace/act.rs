@@ -248,6 +248,7 @@ impl Workspace<'_> {
                 self.operator().prompt_for_command(selection, TaskPromptKind::ExecAll)
             }
             ActionKind::CopyFiles => self.operator().prompt_for_copy(selection),
+            ActionKind::BrowseVolume => self.operator().browse_volume(selection),
             ActionKind::BackUpVolume => {
                 self.operator().prompt_for_transfer(TransferKind::Backup, selection)
             }

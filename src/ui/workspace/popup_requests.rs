@@ -101,10 +101,10 @@ impl Workspace<'_> {
     }
 
     fn search_page(&mut self, text: &str) {
-        if let Some(Popup::Page(page)) = self.popups.iter_mut().rfind(|popup| popup.is_page()) {
-            page.search = PageSearch::new(text);
-        } else {
-            self.screens.preview.search = PageSearch::new(text);
+        match self.popups.iter_mut().rfind(|popup| popup.is_page()) {
+            Some(Popup::Page(page)) => page.search = PageSearch::new(text),
+            Some(Popup::Files(browser)) => browser.set_search(text),
+            _ => self.screens.preview.search = PageSearch::new(text),
         }
     }
 }

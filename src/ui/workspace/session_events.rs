@@ -130,7 +130,7 @@ impl Workspace<'_> {
             Event::JobReady(job) => {
                 self.cluster.effects.push(Effect::RunTask(self.cluster.no, job))
             }
-            Event::Job(token, event) => self.cluster.handle_job_event(token, event),
+            Event::Job(token, event) => self.operator().handle_job_event(token, event),
 
             // Writes and stored records
             Event::OrphanedShells(messages) | Event::InterruptedWrites(messages) => {

@@ -6,7 +6,7 @@ pub mod unpack;
 
 use std::{
     io,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -36,10 +36,10 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The result of a finished transfer.
-struct Copied {
-    bytes: u64,
+pub(super) struct Copied {
+    pub bytes: u64,
     /// The number of devices, sockets and pipes that were left out.
-    skipped: usize,
+    pub skipped: usize,
     /// The mount points whose files are missing from a download.
     omitted: Vec<String>,
 }
@@ -58,10 +58,7 @@ pub(super) async fn run(context: &JobContext, copy: &FileCopy) -> JobOutcome {
     match result {
         Ok(Copied { bytes, skipped, omitted }) => {
             context.audit(&record, AuditResult::Applied, "").await;
-            if skipped > 0 {
-                let files = pluralize(skipped, "special file", "special files");
-                context.warn(format!("skipped {files}, such as devices and sockets")).await;
-            }
+            warn_about_special_files(context, skipped).await;
             let name = &copy.container.name;
             let copied = format!("copied {} {preposition} {name}", format_bytes(bytes));
             if omitted.is_empty() {
@@ -93,6 +90,13 @@ pub(super) async fn run(context: &JobContext, copy: &FileCopy) -> JobOutcome {
     }
 }
 
+pub(super) async fn warn_about_special_files(context: &JobContext, skipped: usize) {
+    if skipped > 0 {
+        let files = pluralize(skipped, "special file", "special files");
+        context.warn(format!("skipped {files}, such as devices and sockets")).await;
+    }
+}
+
 #[derive(Debug, thiserror::Error)]
 #[error("interrupted")]
 pub(super) struct Interrupted;
@@ -121,23 +125,55 @@ async fn download(context: &JobContext, engine: &Engine, copy: &FileCopy) -> Res
     let checked = context.unless_canceled(reject_tmpfs(engine, copy, &copy.remote, &itself)).await;
     checked.ok_or(Interrupted)??;
     let opened = context.unless_canceled(open(engine, copy)).await.ok_or(Interrupted)?;
-    let (source, mut archive) = opened?;
+    let (source, archive) = opened?;
     let ((_, name), (_, root)) =
         copy.remote.split().zip(source.split()).context("can't copy a container's root")?;
     let is_directory = archive.stat.is_directory();
     if copy.is_contents_only && !is_directory {
         bail!("{} is not a directory", source.as_str());
     }
-    let target = local_target(copy, name, is_directory)?;
-    let staging = Staging::new(&target)
-        .with_context(|| format!("can't write to {}", copy.local.display()))?;
+    let local = LocalPath {
+        path: &copy.local,
+        is_contents_only: copy.is_contents_only,
+        needs_directory: copy.needs_directory,
+    };
+    let target = local.target(name, is_directory)?;
+    let copied = save_archive(context, archive, root, &target).await?;
+    let omitted = copy.mounts.tmpfs_below(&source).map(|mount| mount.as_str().to_owned()).collect();
+    Ok(Copied { omitted, ..copied })
+}
 
-    let (chunks, receiver) = mpsc::channel(CHANNEL_CAPACITY);
+/// Downloads `archive`, whose only top-level entry is `root`, and stores that entry as `target`.
+pub(super) async fn save_archive(
+    context: &JobContext,
+    archive: ArchiveStream,
+    root: &str,
+    target: &Path,
+) -> Result<Copied> {
+    let staging =
+        Staging::new(target).with_context(|| format!("can't write to {}", target.display()))?;
     let root = root.to_owned();
-    let unpacking = spawn_blocking(move || staging.unpack(ChunkReader::new(receiver), &root));
-    let counter = AtomicU64::new(0);
-    let total = (!is_directory).then_some(archive.stat.size);
-    let received = &counter;
+    let total = (!archive.stat.is_directory()).then_some(archive.stat.size);
+    let unpacked =
+        read_archive(context, archive, total, move |reader| staging.unpack(reader, &root));
+    let unpacked = unpacked.await?.context("nothing was copied")?;
+
+    let copied = Copied { bytes: unpacked.bytes, skipped: unpacked.skipped, omitted: Vec::new() };
+    spawn_blocking(move || unpacked.install()).await?.context("the copy is incomplete")?;
+    Ok(copied)
+}
+
+/// Passes `archive` to `read` on a thread of its own, and reports the progress. The download ends
+/// when `read` returns.
+pub(super) async fn read_archive<T: Send + 'static>(
+    context: &JobContext,
+    mut archive: ArchiveStream,
+    total: Option<u64>,
+    read: impl FnOnce(ChunkReader) -> T + Send + 'static,
+) -> Result<T> {
+    let (chunks, receiver) = mpsc::channel(CHANNEL_CAPACITY);
+    let reading = spawn_blocking(move || read(ChunkReader::new(receiver)));
+    let received = &AtomicU64::new(0);
     let transfer = async move {
         while let Some(chunk) = archive.next().await? {
             received.fetch_add(chunk.len() as u64, Ordering::Relaxed);
@@ -148,30 +184,35 @@ async fn download(context: &JobContext, engine: &Engine, copy: &FileCopy) -> Res
         Ok::<(), EngineError>(())
     };
     let transferred = monitor(context, transfer, received, total).await;
-    // Wait even after a failure, so that the staging directory is removed before skep exits.
-    let unpacked = unpacking.await?;
+    // Wait even after a failure, so that a staging directory is removed before skep exits.
+    let result = reading.await?;
     transferred??;
-    let unpacked = unpacked.context("nothing was copied")?;
-    let omitted = copy.mounts.tmpfs_below(&source).map(|mount| mount.as_str().to_owned()).collect();
-    let copied = Copied { bytes: unpacked.bytes, skipped: unpacked.skipped, omitted };
-    spawn_blocking(move || unpacked.install()).await?.context("the copy is incomplete")?;
-    Ok(copied)
+    Ok(result)
 }
 
-/// Returns the local path that the downloaded file or directory `name` will have.
-fn local_target(copy: &FileCopy, name: &str, is_directory: bool) -> Result<PathBuf> {
-    let shown = copy.local.display();
-    // Links in the path that the user gave are followed. Links below it never are.
-    match copy.local.canonicalize() {
-        Ok(path) if path.is_dir() && copy.is_contents_only => Ok(path),
-        Ok(path) if path.is_dir() => Ok(path.join(name)),
-        Ok(path) if path.is_file() && !is_directory => Ok(path),
-        Ok(_) if is_directory => bail!("can't copy a directory onto the file {shown}"),
-        Ok(_) => bail!("{shown} is not a regular file"),
-        Err(error) if error.kind() != io::ErrorKind::NotFound => bail!("{shown}: {error}"),
-        Err(_) if copy.local.is_symlink() => bail!("{shown} is not a regular file"),
-        Err(_) if copy.needs_directory && !is_directory => bail!("no such directory: {shown}"),
-        Err(_) => Ok(std::path::absolute(&copy.local)?.components().collect()),
+/// The destination of a download, as the user gave it.
+pub(super) struct LocalPath<'a> {
+    pub path: &'a Path,
+    pub is_contents_only: bool,
+    pub needs_directory: bool,
+}
+
+impl LocalPath<'_> {
+    /// Returns the local path that the downloaded file or directory `name` will have.
+    pub fn target(&self, name: &str, is_directory: bool) -> Result<PathBuf> {
+        let shown = self.path.display();
+        // Links in the path that the user gave are followed. Links below it never are.
+        match self.path.canonicalize() {
+            Ok(path) if path.is_dir() && self.is_contents_only => Ok(path),
+            Ok(path) if path.is_dir() => Ok(path.join(name)),
+            Ok(path) if path.is_file() && !is_directory => Ok(path),
+            Ok(_) if is_directory => bail!("can't copy a directory onto the file {shown}"),
+            Ok(_) => bail!("{shown} is not a regular file"),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => bail!("{shown}: {error}"),
+            Err(_) if self.path.is_symlink() => bail!("{shown} is not a regular file"),
+            Err(_) if self.needs_directory && !is_directory => bail!("no such directory: {shown}"),
+            Err(_) => Ok(std::path::absolute(self.path)?.components().collect()),
+        }
     }
 }
 

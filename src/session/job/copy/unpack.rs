@@ -123,7 +123,7 @@ impl Unpacked {
 
 /// Fails at the end of the input. A complete archive ends with a marker, but the `tar` crate also
 /// accepts input that stops between two entries.
-struct RejectEof<R>(R);
+pub(in crate::job) struct RejectEof<R>(pub R);
 
 impl<R: Read> Read for RejectEof<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {

@@ -11,7 +11,6 @@ mod attributes;
 mod backup;
 mod hold;
 mod image;
-mod owner;
 mod records;
 mod relocate;
 mod restore;
@@ -29,10 +28,12 @@ use skep_action::{
 use skep_cluster::AuditResult;
 use skep_engine::{Engine, EngineError};
 
+pub(super) use self::volume::find_volume;
 pub use self::{backup::review_output, restore::archive_source};
 use super::{
     context::{JobContext, JobEvent},
     copy::Interrupted,
+    owner,
 };
 use crate::job::JobOutcome;
 

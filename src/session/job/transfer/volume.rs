@@ -36,7 +36,7 @@ pub(super) struct Helper {
 }
 
 /// Returns the volume `name` as it is on the node now.
-pub(super) async fn find_volume(engine: &Engine, name: &str) -> Result<Option<VolumeCopy>> {
+pub(in crate::job) async fn find_volume(engine: &Engine, name: &str) -> Result<Option<VolumeCopy>> {
     Ok(engine.volume_copies().await?.into_iter().find(|volume| volume.name == name))
 }
 

@@ -8,7 +8,7 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
-use skep_action::plan::task::TaskRequest;
+use skep_action::plan::task::{ReadKind, TaskRequest, VolumeRead};
 use skep_config::Slot;
 
 use crate::{
@@ -36,6 +36,8 @@ pub enum TaskPromptKind {
     /// A command for all tasks of the named service.
     ExecAll(String),
     Copy,
+    /// The local destination for the path of this read.
+    CopyFromVolume(Box<VolumeRead>),
 }
 
 impl TaskPromptKind {
@@ -73,6 +75,13 @@ impl TaskPromptKind {
                     );
                 };
                 Ok(TaskRequest::Copy { source: expand(source), destination: expand(destination) })
+            }
+            Self::CopyFromVolume(read) => {
+                let [destination] = words.as_slice() else {
+                    return Err("Enter one local path. Quote it if it has spaces.".into());
+                };
+                let kind = ReadKind::CopyTo(expand(destination).into());
+                Ok(TaskRequest::Browse(VolumeRead { kind, ..(**read).clone() }))
             }
         }
     }
@@ -131,6 +140,9 @@ impl PopupBehavior for TaskPrompt {
             }
             TaskPromptKind::Copy => {
                 ("Copy files".to_owned(), " paths: ", " TASK:PATH LOCAL, or LOCAL TASK:PATH")
+            }
+            TaskPromptKind::CopyFromVolume(read) => {
+                (format!("Copy {}", read.location()), " to: ", " a local file or directory")
             }
         };
         let width = PROMPT_WIDTH.min(frame.area().width);

@@ -11,7 +11,7 @@ use crate::{screen::describe::summary::ConfigContent, state::cluster::Cluster};
 /// The size of the largest config that is read without being asked for.
 const MAX_BYTES: u64 = 64 << 10;
 /// A longer line is cut before it is masked, which bounds the time that masking takes.
-const MAX_LINE_CHARS: usize = 500;
+pub(crate) const MAX_LINE_CHARS: usize = 500;
 
 /// A config's content, which never changes and is therefore read once.
 pub(super) struct PreviewedConfig {
@@ -44,7 +44,11 @@ fn masked_lines(document: &Value) -> ConfigContent {
     let content = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
     let content = content.ok_or("Binary content is not shown.")?;
 
+    Ok(mask_file(&previewed_text(&content)))
+}
+
+/// Cuts the long lines of a file, and expands its tabs.
+pub(crate) fn previewed_text(content: &str) -> String {
     let cut = |line: &str| String::from_iter(line.chars().take(MAX_LINE_CHARS));
-    let content = Vec::from_iter(content.lines().map(cut)).join("\n");
-    Ok(mask_file(&content.replace('\t', "    ")))
+    Vec::from_iter(content.lines().map(cut)).join("\n").replace('\t', "    ")
 }

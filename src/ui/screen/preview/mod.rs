@@ -3,7 +3,7 @@
 //! The preview never has the focus, so all keys of the list keep working. It appears unasked, and
 //! therefore masks credentials and limits what it reads.
 
-mod config;
+pub(crate) mod config;
 mod draw;
 mod layout;
 mod log;

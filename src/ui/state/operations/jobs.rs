@@ -72,7 +72,13 @@ impl Cluster {
                 }
                 failure => self.show_warning(failure.to_string()),
             },
-            (_, JobEvent::Lines { .. } | JobEvent::Progress(_) | JobEvent::Status(_)) => {}
+            (
+                _,
+                JobEvent::Lines { .. }
+                | JobEvent::Content(_)
+                | JobEvent::Progress(_)
+                | JobEvent::Status(_),
+            ) => {}
         }
     }
 

@@ -11,7 +11,7 @@ use super::{
 use crate::plan::{job::shell::TaskContainer, review::ConfirmMode};
 
 /// The maximum length of a path in bytes, as on Linux.
-const MAX_PATH_LEN: usize = 4096;
+pub(super) const MAX_PATH_LEN: usize = 4096;
 
 /// Splits `TASK:PATH`. An argument whose first colon follows a slash is a local path.
 fn split_remote(argument: &str) -> Option<(&str, &str)> {

@@ -1,6 +1,7 @@
 //! Plans for operations on tasks: a restart, a one-off command, a command in every replica, a
-//! file copy and a transfer. They have no steps and no diff.
+//! file copy, a transfer and a look inside a volume. They have no steps and no diff.
 
+mod browse;
 mod copy;
 mod entrypoint;
 mod one_off;
@@ -26,6 +27,7 @@ use skep_cluster::{
 };
 
 pub use self::{
+    browse::{ReadKind, VolumeAccess, VolumeRead},
     entrypoint::Invocation,
     operation::{
         CopyDirection, FileCopy, MountPoints, OneOff, RemotePath, TaskOperation, TaskRestart,
@@ -50,6 +52,7 @@ pub enum TaskRequest {
     ExecAll { service: String, command: Vec<String> },
     Copy { source: String, destination: String },
     Transfer(TransferRequest),
+    Browse(VolumeRead),
 }
 
 /// A task plan that the user has confirmed. Only [`TaskPlan::approve`] can create one, and it can't
@@ -95,6 +98,7 @@ impl TaskPlan {
                 copy::plan(cluster, source, destination, store)
             }
             TaskRequest::Transfer(request) => transfer::plan(cluster, request, store, now),
+            TaskRequest::Browse(read) => browse::plan(cluster, read),
         }?;
         plan.warnings.shared_sort_by_key(|warning| Reverse(warning.severity()));
         if plan.warnings.iter().any(|warning| warning.severity() == Severity::Danger) {

@@ -10,6 +10,7 @@ use skep_cluster::{Mount, NodeId, ServiceId};
 
 use crate::plan::job::{
     shell::{ShellPlan, TaskContainer},
+    task::browse::VolumeRead,
     transfer::TransferPlan,
 };
 
@@ -21,6 +22,7 @@ pub enum TaskOperation {
     ExecAll(Vec<ShellPlan>),
     Copy(FileCopy),
     Transfer(Box<TransferPlan>),
+    Browse(VolumeRead),
 }
 
 impl TaskOperation {
@@ -30,6 +32,7 @@ impl TaskOperation {
             Self::Restart(TaskRestart { container, .. })
             | Self::Copy(FileCopy { container, .. }) => vec![container.node.clone()],
             Self::ExecAll(shells) => shells.iter().map(|shell| shell.node.clone()).collect(),
+            Self::Browse(read) => vec![read.site.id.clone()],
             Self::Run(_) | Self::Transfer(_) => Vec::new(),
         }
     }
@@ -112,7 +115,7 @@ impl MountPoints {
     }
 }
 
-/// An absolute path in a container, without `.` or `..`.
+/// An absolute path in a container or a volume, without `.` or `..`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemotePath(String);
 

@@ -57,7 +57,7 @@ impl TaskPlan {
             TaskOperation::Restart(restart) => Some(&restart.container.service),
             TaskOperation::ExecAll(shells) => shells.first().map(|shell| &shell.service),
             TaskOperation::Run(one_off) => Some(&one_off.source),
-            TaskOperation::Copy(_) | TaskOperation::Transfer(_) => None,
+            TaskOperation::Copy(_) | TaskOperation::Transfer(_) | TaskOperation::Browse(_) => None,
         }
     }
 

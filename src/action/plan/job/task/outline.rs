@@ -71,6 +71,7 @@ impl TaskPlan {
                 TaskOperation::Run(_) | TaskOperation::ExecAll(_) => "run",
                 TaskOperation::Copy(_) => "copy",
                 TaskOperation::Transfer(_) => "start",
+                TaskOperation::Browse(_) => "read",
             },
             ..PlanOutline::new(&self.title, "")
         }

@@ -1,4 +1,4 @@
-//! Identifies the process that runs a transfer, so that another skep can detect that it has died.
+//! Identifies the process that runs a job, so that another skep can detect that it has died.
 
 use std::{fs, os::unix::fs::MetadataExt, path::Path, process::Command, sync::LazyLock};
 
@@ -41,9 +41,16 @@ pub(super) fn current() -> String {
     format!("{}@{}", std::process::id(), *HOST)
 }
 
+/// Returns a label in the form `PID@HOST/ID` for the helpers of one short job. Other jobs of this
+/// process take them for another living process's, and so leave them alone.
+pub(super) fn unique() -> String {
+    format!("{}/{:08x}", current(), fastrand::u32(..))
+}
+
 impl Owner {
     pub fn of(label: &str) -> Self {
-        let local = label.split_once('@').filter(|(_, other)| *other == HOST.as_str());
+        let process = label.split_once('/').map_or(label, |(process, _)| process);
+        let local = process.split_once('@').filter(|(_, other)| *other == HOST.as_str());
         let Some(pid) = local.and_then(|(pid, _)| pid.parse::<i32>().ok()).filter(|pid| *pid > 0)
         else {
             return Self::Remote;
@@ -77,5 +84,10 @@ mod tests {
     fn all_processes_on_this_host_have_the_same_host_id() {
         let host = host_id(Path::new("/proc"), Command::new("/usr/sbin/sysctl")).unwrap();
         assert_eq!(Owner::of(&format!("1@{host}")), Owner::Alive);
+    }
+
+    #[test]
+    fn helper_of_another_job_in_this_process_is_not_free() {
+        assert_eq!([Owner::of(&current()), Owner::of(&unique())], [Owner::Free, Owner::Alive]);
     }
 }

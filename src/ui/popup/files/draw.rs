@@ -1,0 +1,220 @@
+//! Draws the file browser.
+
+use ratatui::{
+    Frame,
+    layout::Rect,
+    text::{Line, Span},
+};
+use skep_action::plan::task::ReadKind;
+use skep_base::text::pluralize;
+use skep_cluster::volumes::{FileKind, VolumeFile};
+use skep_config::Slot;
+
+use super::{
+    FileBrowser,
+    levels::{Cursor, Directory, FilePreview},
+};
+use crate::{
+    actions::{ActionKind, KeyContext},
+    pane::{clear, draw_border, draw_lines},
+    popup::behavior::{key_hints, title},
+    state::cluster::Cluster,
+    widget::{cursor, scrollbar, text},
+};
+
+/// The columns that the cursor's marker takes.
+const MARKER_WIDTH: usize = 2;
+/// The narrowest name column that leaves room for the owner and the mode.
+const MIN_NAME_WIDTH: usize = 24;
+const MAX_NAME_WIDTH: usize = 80;
+const MAX_STATUS_ROWS: usize = 3;
+
+pub(super) fn draw(browser: &FileBrowser, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+    clear(cluster, frame, area);
+    let heading = heading(browser, cluster, usize::from(area.width).saturating_sub(6));
+    let inner = draw_border(cluster, frame, area, title(cluster, &heading), true);
+
+    let mut footer = Vec::new();
+    if let Some((status, slot)) = status(browser) {
+        let status = text::clean(&status);
+        let rows = text::wrap_words(&status, usize::from(inner.width).saturating_sub(2).max(1));
+        let line = |row| Line::styled(format!(" {row}"), cluster.style(slot));
+        footer.extend(rows.take(MAX_STATUS_ROWS).map(line));
+    }
+    footer.push(keys(browser, cluster));
+    let body = Rect { height: inner.height.saturating_sub(footer.len() as u16), ..inner };
+    draw_lines(
+        frame,
+        Rect { y: body.bottom(), height: inner.height - body.height, ..inner },
+        footer,
+    );
+
+    if let Some(file) = &browser.file {
+        draw_file(file, cluster, frame, body);
+    } else if let Some(directory) = browser.directories.last() {
+        draw_directory(directory, cluster, frame, body);
+    } else {
+        draw_copies(browser, cluster, frame, body);
+    }
+}
+
+/// Returns the volume, its node and the open path. The start of the path is cut first.
+fn heading(browser: &FileBrowser, cluster: &Cluster, width: usize) -> String {
+    let volume = text::clean(&browser.volume);
+    let directory = browser.directories.last().map(|directory| &directory.path);
+    let path = browser.file.as_ref().map(|file| &file.path).or(directory);
+    let Some((path, copy)) = path.zip(browser.selected_copy()) else {
+        return format!("Files of {volume}");
+    };
+
+    let node = text::clean(cluster.model.names.node(&copy.site.name));
+    let path = text::clean(path.as_str());
+    let place_width = text::width(&node) + " on   ".len();
+    let volume_width = width.saturating_sub(place_width + text::width(&path).min(width / 3));
+    let volume = cluster.model.names.title(&volume, volume_width);
+    let path = text::end(&path, width.saturating_sub(place_width + text::width(&volume)));
+    format!("{volume} on {node}  {path}")
+}
+
+/// Returns the progress of a read, its result, or else what the screen leaves out.
+fn status(browser: &FileBrowser) -> Option<(String, Slot)> {
+    if let Some(running) = &browser.running {
+        let verb =
+            if matches!(running.read.kind, ReadKind::CopyTo(_)) { "Copying" } else { "Reading" };
+        let mut status = format!("{verb} {}…", running.read.path.as_str());
+        status.extend(running.progress.map(|progress| format!(" {progress}")));
+        status.extend(running.status.as_ref().map(|detail| format!(" ({detail})")));
+        return Some((status, Slot::Busy));
+    }
+    if browser.message.is_some() {
+        return browser.message.clone();
+    }
+    if let Some(file) = &browser.file {
+        return file.note.clone().map(|note| (note, Slot::Info));
+    }
+
+    let directory = browser.directories.last()?;
+    let mut count = pluralize(directory.listing.files.len(), "entry", "entries");
+    if !directory.filter.is_empty() {
+        count = format!("{} of {count} match /{}", directory.cursor.len, directory.filter.text);
+    }
+    Some(match directory.listing.limit {
+        Some(limit) => (format!("{count}. {}", limit.describe()), Slot::Warn),
+        None => (count, Slot::Dim),
+    })
+}
+
+fn keys(browser: &FileBrowser, cluster: &Cluster) -> Line<'static> {
+    let key = |action| cluster.key_for(action, KeyContext::Page);
+    let mut hints = Vec::new();
+    if browser.running.is_some() {
+        hints.push((key(ActionKind::Back), "cancel"));
+    } else {
+        hints.push(match &browser.file {
+            Some(file) if file.is_revealed => (key(ActionKind::Reveal), "hide"),
+            Some(_) => (key(ActionKind::Reveal), "reveal"),
+            None => (Some("Enter".to_owned()), "open"),
+        });
+        hints.extend([
+            (key(ActionKind::CopyPage), "copy out"),
+            (key(ActionKind::Filter), if browser.file.is_some() { "search" } else { "filter" }),
+            (key(ActionKind::Back), "back"),
+            (key(ActionKind::Help), "help"),
+        ]);
+    }
+    let bound = hints.iter().filter_map(|(key, label)| Some((key.as_deref()?, *label)));
+    key_hints(cluster, &Vec::from_iter(bound))
+}
+
+fn draw_file(file: &FilePreview, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+    let width = usize::from(area.width).saturating_sub(2).max(1);
+    let mut lines = Vec::new();
+    for line in file.lines() {
+        let line = text::clean(line);
+        let count = lines.len();
+        let row = |row| Line::styled(format!(" {row}"), cluster.style(Slot::Text));
+        lines.extend(text::hard_wrap(&line, width).map(row));
+        if lines.len() == count {
+            lines.push(Line::default());
+        }
+    }
+    file.search.draw(frame, area, lines, &file.scroll);
+}
+
+fn draw_copies(browser: &FileBrowser, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+    let names = browser.copies.iter().map(|copy| text::width(&text::clean(&copy.site.name)));
+    let width = names.max().unwrap_or(0).max("NODE".len()) + 2;
+    let row = |index: usize| {
+        let copy = &browser.copies[index];
+        vec![
+            Span::styled(
+                text::pad(&text::clean(&copy.site.name), width),
+                cluster.style(Slot::Text),
+            ),
+            Span::styled(copy.status, cluster.style(Slot::Dim)),
+        ]
+    };
+    let heading = format!("{}COPY", text::pad("NODE", width));
+    draw_list(cluster, frame, area, (heading, &browser.copy_cursor), row);
+}
+
+fn draw_directory(directory: &Directory, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
+    let width = usize::from(area.width).saturating_sub(MARKER_WIDTH + 1);
+    let details = |[size, modified, owner, mode]: [&str; 4]| {
+        let essential = format!(" {size:>9}  {modified:<12}");
+        let all = format!("{essential}  {:<11} {mode}", text::truncate(owner, 11));
+        if width >= MIN_NAME_WIDTH + text::width(&all) { all } else { essential }
+    };
+    let headings = details(["SIZE", "MODIFIED", "OWNER", "MODE"]);
+    let name_width = width.saturating_sub(headings.len()).min(MAX_NAME_WIDTH);
+
+    let cells = |file: &VolumeFile| {
+        let slot = match file.kind {
+            FileKind::Directory => Slot::Info,
+            FileKind::File => Slot::Text,
+            FileKind::Link | FileKind::Special => Slot::Dim,
+        };
+        let name = fit_name(&text::clean(&file.label()), name_width);
+        let modified = file.modified.format_time_or_date(cluster.manager_now());
+        let mode = format!("{:04o}", file.mode);
+        let details = details([&file.size_text(), &modified, &file.owner(), &mode]);
+        vec![
+            Span::styled(text::pad(&name, name_width), cluster.style(slot)),
+            Span::styled(details, cluster.style(Slot::Text)),
+        ]
+    };
+    let heading = text::pad("NAME", name_width) + &headings;
+    let row = |index| directory.entry(index).map(cells).unwrap_or_default();
+    draw_list(cluster, frame, area, (heading, &directory.cursor), row);
+}
+
+/// Cuts the middle of a file's name, because numbered files differ at the end.
+fn fit_name(name: &str, width: usize) -> String {
+    if text::width(name) <= width {
+        return name.to_owned();
+    }
+    let start = text::fitting_prefix(name, width / 2);
+    format!("{start}{}", text::end(name, width - text::width(start)))
+}
+
+/// Draws a heading and the visible rows of a list. `row` returns the cells of one row.
+fn draw_list(
+    cluster: &Cluster,
+    frame: &mut Frame<'_>,
+    area: Rect,
+    (heading, position): (String, &Cursor),
+    row: impl Fn(usize) -> Vec<Span<'static>>,
+) {
+    let rows = Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area };
+    let visible = position.window(rows.height.into());
+    let mut lines = vec![Line::styled(format!("  {heading}"), cluster.style(Slot::Dim))];
+    for index in visible.clone() {
+        let is_selected = index == position.index;
+        let marker =
+            Span::styled(if is_selected { "› " } else { "  " }, cluster.style(Slot::Focus));
+        let line = Line::from_iter(std::iter::once(marker).chain(row(index)));
+        lines.push(if is_selected { cursor::highlight(line, cluster.theme()) } else { line });
+    }
+    draw_lines(frame, area, lines);
+    scrollbar::draw(frame.buffer_mut(), rows, visible, position.len);
+}

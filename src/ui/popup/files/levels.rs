@@ -1,0 +1,155 @@
+//! The state of each level of the file browser.
+
+use std::{cell::Cell, ops::Range};
+
+use skep_action::{
+    plan::{task::RemotePath, transfer::Site},
+    spec::mask_file,
+};
+use skep_base::text::{filter::Filter, format_bytes};
+use skep_cluster::volumes::{DirectoryListing, FileStart, MAX_PREVIEW_BYTES, VolumeFile};
+
+use crate::{
+    pane::{scroll::Scroll, search::PageSearch},
+    screen::preview::config::{MAX_LINE_CHARS, previewed_text},
+    table::rows::Navigable,
+};
+
+/// One copy of the volume.
+#[derive(Debug)]
+pub(crate) struct CopyRow {
+    pub site: Site,
+    /// Whether the copy is current or stale, if that is known.
+    pub status: &'static str,
+}
+
+/// The position in a list.
+#[derive(Debug)]
+pub(super) struct Cursor {
+    pub index: usize,
+    pub len: usize,
+    first_visible: Cell<usize>,
+    visible_rows: Cell<usize>,
+}
+
+impl Cursor {
+    pub fn new(len: usize) -> Self {
+        Self { index: 0, len, first_visible: Cell::new(0), visible_rows: Cell::new(0) }
+    }
+
+    /// Scrolls as little as possible to show the cursor in `rows`, and returns the visible range.
+    pub fn window(&self, rows: usize) -> Range<usize> {
+        let first =
+            self.first_visible.get().max((self.index + 1).saturating_sub(rows)).min(self.index);
+        self.first_visible.set(first);
+        self.visible_rows.set(rows);
+        first..self.len.min(first + rows)
+    }
+}
+
+impl Navigable for Cursor {
+    fn step(&mut self, delta: isize) {
+        self.index = self.index.saturating_add_signed(delta).min(self.len.saturating_sub(1));
+    }
+
+    fn jump(&mut self, to_top: bool) {
+        self.index = if to_top { 0 } else { self.len.saturating_sub(1) };
+    }
+
+    fn page_size(&self) -> usize {
+        self.visible_rows.get()
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Directory {
+    pub path: RemotePath,
+    pub listing: DirectoryListing,
+    pub filter: Filter,
+    /// The indexes of the entries that pass the filter.
+    shown: Vec<usize>,
+    pub cursor: Cursor,
+}
+
+impl Directory {
+    pub fn new(path: RemotePath, listing: DirectoryListing) -> Self {
+        let count = listing.files.len();
+        Self {
+            path,
+            listing,
+            filter: Filter::default(),
+            shown: (0..count).collect(),
+            cursor: Cursor::new(count),
+        }
+    }
+
+    pub fn set_filter(&mut self, text: &str) {
+        self.filter = Filter::new(text);
+        let files = &self.listing.files;
+        let passes = |index: &usize| self.filter.passes(std::iter::once(&files[*index].name));
+        self.shown = (0..files.len()).filter(passes).collect();
+        self.cursor = Cursor::new(self.shown.len());
+    }
+
+    /// Returns the entry in row `row` of the filtered list.
+    pub fn entry(&self, row: usize) -> Option<&VolumeFile> {
+        self.listing.files.get(*self.shown.get(row)?)
+    }
+
+    pub fn selected(&self) -> Option<&VolumeFile> {
+        self.entry(self.cursor.index)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct FilePreview {
+    pub path: RemotePath,
+    masked: Vec<String>,
+    revealed: Vec<String>,
+    pub is_revealed: bool,
+    /// States what the preview leaves out.
+    pub note: Option<String>,
+    pub scroll: Scroll,
+    pub search: PageSearch,
+}
+
+impl FilePreview {
+    pub fn new(path: RemotePath, start: &FileStart) -> Self {
+        let text = previewed_text(start.text().unwrap_or_default());
+        Self {
+            path,
+            masked: mask_file(&text),
+            revealed: text.lines().map(str::to_owned).collect(),
+            is_revealed: false,
+            note: describe_omissions(start),
+            scroll: Scroll::default(),
+            search: PageSearch::default(),
+        }
+    }
+
+    pub fn lines(&self) -> &[String] {
+        if self.is_revealed { &self.revealed } else { &self.masked }
+    }
+}
+
+fn describe_omissions(start: &FileStart) -> Option<String> {
+    let size = format_bytes(start.size);
+    let Some(text) = start.text() else {
+        return Some(format!("This binary file of {size} has no preview."));
+    };
+
+    let mut notes = Vec::new();
+    if text.is_empty() {
+        notes.push("The file is empty.".to_owned());
+    }
+    if !start.is_whole() {
+        notes.push(format!(
+            "Only the first {} of {size} are shown.",
+            format_bytes(MAX_PREVIEW_BYTES as u64)
+        ));
+    }
+    if text.lines().any(|line| line.chars().count() > MAX_LINE_CHARS) {
+        notes.push(format!("Lines are cut at {MAX_LINE_CHARS} characters."));
+    }
+    (!notes.is_empty()).then(|| notes.join(" "))
+}
