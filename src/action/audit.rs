@@ -115,6 +115,9 @@ impl From<&Removal> for AuditRecord {
         match &removal.object {
             StoredObject::Image(image) => record("image").with("image_id", &*image.id),
             StoredObject::Volume(_) => record("volume"),
+            StoredObject::Container(container) => {
+                record("container").with("container_id", &*container.id)
+            }
             StoredObject::BuildCache { .. } => record("cache"),
         }
     }

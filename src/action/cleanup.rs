@@ -62,6 +62,7 @@ async fn send(engine: &Engine, object: &StoredObject) -> RemovalOutcome {
         },
         StoredObject::BuildCache { unused_for, .. } => engine.prune_build_cache(*unused_for).await,
         StoredObject::Volume(volume) => remove_volume(engine, volume).await,
+        StoredObject::Container(container) => engine.remove_container(&container.id).await,
     };
     let Err(error) = result else { return RemovalOutcome::Removed };
     if let EngineError::Api { status: 409, message, .. } = &error {
@@ -131,6 +132,10 @@ async fn is_gone(engine: &Engine, object: &StoredObject) -> bool {
         StoredObject::Volume(volume) => {
             let listed = engine.stored_volumes(false).await;
             listed.is_ok_and(|volumes| volumes.iter().all(|other| other.name != volume.name))
+        }
+        StoredObject::Container(container) => {
+            let listed = engine.stored_containers().await;
+            listed.is_ok_and(|containers| containers.iter().all(|other| other.id != container.id))
         }
         // The engine may still be pruning.
         StoredObject::BuildCache { .. } => false,

@@ -9,6 +9,7 @@ mod check;
 pub mod cli;
 mod completions;
 mod config;
+mod container;
 mod context;
 mod contexts;
 mod cp;
@@ -232,6 +233,7 @@ async fn dispatch(cx: &CommandContext<'_>, command: &CliCommand) -> Result<u8> {
         CliCommand::Monitor(args) => monitor::run(cx, args).await,
         CliCommand::Nodes(args) => nodes::run(cx, args).await,
         CliCommand::PortForward(args) => port_forward::run(cx, args).await,
+        CliCommand::Container { command } => container::run(cx, command).await,
         CliCommand::Prune(args) => prune::run(cx, args).await,
         CliCommand::Reach(args) => reach::run(cx, args).await,
         CliCommand::Rebalance(args) => rebalance::run(cx, args).await,

@@ -1,4 +1,5 @@
-//! `skep prune`: removes the images that the Swarm no longer needs, and optionally the build cache.
+//! `skep prune`: removes the images that the Swarm no longer needs, and optionally the build cache
+//! and named containers and volumes.
 
 use std::io::{IsTerminal, Write};
 
@@ -9,14 +10,19 @@ use skep_action::{
     plan::{
         Severity,
         cleanup::{
-            ApprovedCleanup, CleanupPlan, CleanupProgress, PruneOptions, RemovalOutcome,
+            Candidate, CleanupPlan, CleanupProgress, PruneOptions, Removal, RemovalOutcome,
             StoredObject,
         },
     },
 };
-use skep_base::text::{bar, name_list, parse_duration};
-use skep_cluster::{Store, grant::ClusterNo};
-use skep_session::{Needs, access::NodeEngines, direct::DirectSession, job::start_cleanup};
+use skep_base::text::{clean, name_list, parse_duration};
+use skep_cluster::{NodeId, Store, grant::ClusterNo};
+use skep_session::{
+    Needs,
+    access::{NodeEngines, read_containers, read_volumes},
+    direct::DirectSession,
+    job::start_cleanup,
+};
 
 use crate::{
     CommandContext,
@@ -27,12 +33,10 @@ use crate::{
         args::ConfirmArgs,
         error::{FAILED, UNKNOWN, USAGE, WithExitCode},
         output::{print, print_notices},
+        removal::apply,
         table::json_text,
     },
 };
-
-/// The width of the progress bar in columns.
-const BAR_WIDTH: usize = 30;
 
 /// The options of `skep prune`.
 #[derive(Debug, clap::Args)]
@@ -49,6 +53,12 @@ pub struct PruneArgs {
     /// Also remove the build cache
     #[arg(long)]
     pub build_cache: bool,
+    /// Also remove this stopped container (can be repeated)
+    #[arg(long = "container", value_name = "NAME")]
+    pub containers: Vec<String>,
+    /// Also remove this volume that no service mounts, with its data (can be repeated)
+    #[arg(long = "volume", value_name = "NAME")]
+    pub volumes: Vec<String>,
     /// How the plan is confirmed.
     #[command(flatten)]
     pub confirm: ConfirmArgs,
@@ -76,20 +86,26 @@ pub async fn run(cx: &CommandContext<'_>, args: &PruneArgs) -> Result<u8> {
     let (nodes, engines) = reach_nodes(&session, &args.nodes).await?;
     let inventory = Inventory::read(cx, session, (nodes, engines.on_request()), options).await?;
     let Inventory { mut session, engines, nodes, listings, usage, rules } = inventory;
+    let marked = find_named(args, &session, &engines, &nodes).await?;
     let make_plan = |store: &Store| {
         let plan = CleanupPlan::prune(ClusterNo(0), &nodes, &listings, &rules, store);
-        plan.map(|plan| plan.with_disk_usage(&nodes, &usage, &rules, store))
+        plan.map(|plan| plan.with_disk_usage(&nodes, &usage, &rules, store).with_marked(&marked))
     };
     let plan = session.evaluate(make_plan).await.exit_code(UNKNOWN)?;
     let plan = plan.context("can't tell which images are needed").exit_code(UNKNOWN)?;
-    let mut outline = plan.outline();
+    let mut outline = plan.brief_outline();
     if !args.build_cache && !plan.notes.kept_cache.is_empty() {
         outline
             .warnings
             .push((Severity::Note, "Add --build-cache to prune the build cache.".into()));
     }
+    let is_empty = plan.removals.is_empty();
+    if is_empty && !args.json {
+        print(&format!("{}\n", clean(&plan.summary())))?;
+        print_notices(&Vec::from_iter(outline.warnings.iter().map(|(_, text)| text.clone())));
+    }
     let reviewer = Reviewer {
-        output: if args.json { PlanOutput::Hidden } else { PlanOutput::Stdout },
+        output: if args.json || is_empty { PlanOutput::Hidden } else { PlanOutput::Stdout },
         refusal: "nothing was removed".into(),
         ..Reviewer::new(cluster, args.confirm)
     };
@@ -116,34 +132,50 @@ pub async fn run(cx: &CommandContext<'_>, args: &PruneArgs) -> Result<u8> {
     Ok(if progress.is_none_or(|progress| progress.is_success()) { 0 } else { FAILED })
 }
 
-/// Runs the removals, with a progress bar if stderr is a terminal, and prints the failures.
-pub async fn apply(
-    cx: &CommandContext<'_>,
-    approved: ApprovedCleanup,
+/// Returns the containers and volumes that `args` names. Each name must fit exactly one object.
+async fn find_named(
+    args: &PruneArgs,
     session: &DirectSession,
     engines: &NodeEngines,
-) -> CleanupProgress {
-    let mut progress = CleanupProgress::new(approved.plan());
-    let executor = CleanupExecutor::new(approved, cx.audit(), session.swarm_name());
-    let mut reports = start_cleanup(executor, session.manager(), engines.clone());
-    let is_terminal = std::io::stderr().is_terminal();
-    loop {
-        if is_terminal {
-            let (done, total) = progress.counts();
-            let filled = bar(done as u64, total as u64, BAR_WIDTH);
-            let _ = write!(std::io::stderr(), "\r{filled} {done}/{total}");
+    nodes: &[NodeId],
+) -> Result<Vec<Candidate>> {
+    let containers = args.containers.iter().map(|name| (false, name));
+    let named = Vec::from_iter(containers.chain(args.volumes.iter().map(|name| (true, name))));
+    if named.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let volumes = read_volumes(engines, nodes.to_vec(), !args.volumes.is_empty());
+    let containers =
+        read_containers(engines, nodes.to_vec()).join_all().await.into_iter().collect();
+    let volumes = volumes.join_all().await.into_iter().collect();
+    let candidates = Candidate::list(nodes, &volumes, &containers, session.store());
+
+    let mut marked: Vec<Candidate> = Vec::new();
+    for (is_volume, name) in named {
+        let kind = if is_volume { "unused volume" } else { "stopped container" };
+        let is_named = |candidate: &&Candidate| {
+            matches!(candidate.removal.object, StoredObject::Volume(_)) == is_volume
+                && candidate.removal.name() == *name
+        };
+        let found = Vec::from_iter(candidates.iter().filter(is_named));
+        let [candidate] = found[..] else {
+            let hosts = name_list(found.iter().map(|found| found.removal.host.as_str()));
+            if hosts.is_empty() {
+                bail!("nothing was removed: no reachable node has the {kind} {name}");
+            }
+            bail!("nothing was removed: {name} exists on {hosts}. Choose one with --node");
+        };
+        let is_unnamed = |blocker: &&Removal| marked.iter().all(|other| other.removal != **blocker);
+        if let Some(blocker) = candidate.blockers.iter().find(is_unnamed) {
+            let container = blocker.name();
+            bail!(
+                "nothing was removed: the stopped container {container} mounts {name}. Add --container {container}"
+            );
         }
-        let Some(report) = reports.recv().await else { break };
-        progress.record(report);
+        marked.push(candidate.clone());
     }
-    if is_terminal {
-        let _ = writeln!(std::io::stderr());
-    }
-    print_notices(&progress.failures());
-    if let Some(error) = &progress.audit_error {
-        print_notices(&[format!("some removals are missing from the audit file: {error}")]);
-    }
-    progress
+    Ok(marked)
 }
 
 /// Returns the plan as JSON, with the results if it was applied.
@@ -151,29 +183,33 @@ pub async fn apply(
 fn to_json(plan: &CleanupPlan, progress: Option<&CleanupProgress>) -> Value {
     let mut removals = Vec::new();
     let mut build_cache = Vec::new();
+    let mut containers = Vec::new();
+    let mut volumes = Vec::new();
     for (index, removal) in plan.removals.iter().enumerate() {
         let outcome = progress.and_then(|progress| progress.outcome(index));
         let result = outcome.map(RemovalOutcome::id);
         let error = outcome.and_then(RemovalOutcome::error);
-        match &removal.object {
-            StoredObject::Image(image) => removals.push(json!({
-                "node": removal.host,
-                "node_id": removal.node.as_str(),
-                "id": image.id,
-                "name": image.label(),
-                "size_bytes": removal.size(),
-                "result": result,
-                "error": error,
-            })),
-            StoredObject::BuildCache { size, .. } => build_cache.push(json!({
-                "node": removal.host,
-                "node_id": removal.node.as_str(),
-                "size_bytes": size,
-                "result": result,
-                "error": error,
-            })),
-            StoredObject::Volume(_) => {}
+        let mut entry = json!({
+            "node": removal.host,
+            "node_id": removal.node.as_str(),
+            "size_bytes": removal.size(),
+            "result": result,
+            "error": error,
+        });
+        let (list, id) = match &removal.object {
+            StoredObject::Image(image) => (&mut removals, Some(&*image.id)),
+            StoredObject::Container(container) => (&mut containers, Some(&*container.id)),
+            StoredObject::Volume(_) => (&mut volumes, None),
+            StoredObject::BuildCache { .. } => {
+                build_cache.push(entry);
+                continue;
+            }
+        };
+        if let Some(fields) = entry.as_object_mut() {
+            fields.extend(id.map(|id| ("id".to_owned(), id.into())));
+            fields.insert("name".to_owned(), removal.name().into());
         }
+        list.push(entry);
     }
     let mut kept = Vec::new();
     for image in &plan.kept {
@@ -194,6 +230,8 @@ fn to_json(plan: &CleanupPlan, progress: Option<&CleanupProgress>) -> Value {
     json!({
         "remove": removals,
         "build_cache": build_cache,
+        "containers": containers,
+        "volumes": volumes,
         "keep": kept,
         "skipped": skipped,
         "reclaimable_bytes": plan.reclaimable(),

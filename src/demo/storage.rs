@@ -54,6 +54,9 @@ pub(super) struct NodeStorage {
     /// The IDs of the build cache records that have been pruned.
     removed_cache: BTreeSet<&'static str>,
     removed_volumes: BTreeSet<String>,
+    pub removed_containers: BTreeSet<String>,
+    /// The volumes that have outlived a container.
+    pub kept_volumes: BTreeSet<String>,
     /// The labels of each volume that a client has created.
     pub created_volumes: BTreeMap<String, Value>,
     /// The files of each volume that has been accessed, below the helpers' mount point.
@@ -78,6 +81,11 @@ fn size_of_object(name: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
     name.hash(&mut hasher);
     (20 + hasher.finish() % 400) << 20
+}
+
+/// Returns the size of the writable layer of the container `name`.
+pub(super) fn writable_size(name: &str) -> u64 {
+    size_of_object(name) / 16
 }
 
 /// Returns the age in days of each image, by name.
@@ -179,6 +187,7 @@ pub(super) fn remove_image(sim: &mut Sim, node: &str, encoded_id: &str) -> ApiRe
 
 pub(super) fn volumes(sim: &Sim, node: &str) -> BTreeSet<String> {
     let mut volumes = containers::used_volumes(sim, node);
+    volumes.extend(sim.storage_of(node).kept_volumes.iter().cloned());
     volumes.extend(
         sim.storage_of(node)
             .volume_files
@@ -245,14 +254,14 @@ pub(super) fn disk_usage(sim: &Sim, node: &str) -> ApiResult {
         found.push(volume);
     }
     let images = images(sim, node).into_iter().map(|(name, age)| image_json(sim, node, &name, age));
-    let containers = containers::used_images(sim, node).into_iter();
-    let containers = containers.map(|image| json!({ "SizeRw": size_of_object(&image) / 64 }));
+    let containers: Value =
+        serde_json::from_str(&containers::list(sim, node, true)).unwrap_or_default();
     let cache = build_cache(sim, node).into_iter().map(
         |(id, at)| json!({ "ID": id, "Size": size_of_object(id), "LastUsedAt": render::time(at) }),
     );
     Ok(ok(&json!({
         "Images": Value::from_iter(images),
-        "Containers": Value::from_iter(containers),
+        "Containers": containers,
         "Volumes": found,
         "BuildCache": Value::from_iter(cache),
     })))
@@ -268,6 +277,7 @@ pub(super) fn remove_volume(sim: &mut Sim, node: &str, name: &str) -> ApiResult 
     }
     sim.storage_of_mut(node).removed_volumes.insert(name.to_owned());
     sim.storage_of_mut(node).created_volumes.remove(name);
+    sim.storage_of_mut(node).kept_volumes.remove(name);
     sim.storage_of_mut(node).volume_files.remove(name);
     Ok(build_response(StatusCode::NO_CONTENT, ""))
 }

@@ -1,10 +1,9 @@
 //! The volumes, helper containers and image archives that transfers use.
 
-use axum::http::StatusCode;
 use serde_json::{Value, json};
 
 use super::{
-    http::response::{ApiError, ApiResult, api_error, build_response, ok},
+    http::response::{ApiError, ApiResult, api_error, ok},
     sim::{Files, Sim},
     storage,
 };
@@ -52,14 +51,6 @@ pub(super) fn create_helper(sim: &mut Sim, node: &str, name: &str, body: &[u8]) 
     storage.volume_files.entry(volume.to_owned()).or_insert(files);
     storage.helpers.insert(name.to_owned(), (volume.to_owned(), spec["Labels"].clone()));
     Ok(ok(&json!({ "Id": name })))
-}
-
-/// Handles `DELETE /containers/{id}`, for a helper.
-pub(super) fn remove_helper(sim: &mut Sim, node: &str, name: &str) -> ApiResult {
-    match sim.storage_of_mut(node).helpers.remove(name) {
-        Some(_) => Ok(build_response(StatusCode::NO_CONTENT, "")),
-        None => Err(api_error(404, format!("No such container: {name}"))),
-    }
 }
 
 /// Handles `GET /images/get`. A simulated image has no layers, so its archive is only its name.

@@ -22,7 +22,7 @@ pub type WriteGrant = Grant<MayWrite>;
 /// Permission to run commands in one cluster's containers and to start debug containers there.
 pub type ShellGrant = Grant<MayRunShells>;
 
-/// Permission to remove images and volumes from one cluster's nodes.
+/// Permission to remove images, volumes and stopped containers from one cluster's nodes.
 pub type CleanupGrant = Grant<MayCleanUp>;
 
 /// A permission for one cluster.

@@ -181,3 +181,60 @@ async fn df_measures_the_build_cache_that_a_prune_frees() {
     assert!(after > 0, "the recent record should stay");
     assert_eq!(run_json(&demo, &["df", "--node", "mgr-2"]).await.0, 3);
 }
+
+async fn run(demo: &Demo, line: &str) -> (i32, String, String) {
+    let host = host(demo);
+    skep(&Vec::from_iter(["-H", &host].into_iter().chain(line.split(' ')))).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prune_with_nothing_to_remove_prints_one_line() {
+    let (demo, _dir) = serve("calm", &[]);
+    let (code, out, err) = run(&demo, "prune --node mgr-1 --older-than 3650d --yes").await;
+    assert_eq!((code, out.lines().count()), (0, 1), "{out}{err}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn containers_and_volumes_are_removed_only_if_they_are_named_and_unused() {
+    let (demo, _dir) = serve("calm", &[]);
+    for (line, expected) in [
+        ("container rm node-exporter", 1),
+        ("container rm 09f", 1),
+        ("container rm backup --read-only", 4),
+        ("container rm backup --dry-run", 0),
+        ("volume rm restic_cache", 1),
+        ("prune --volume restic_cache", 1),
+        ("prune --container node-exporter", 1),
+        ("prune --volume backup", 1),
+        ("prune --older-than 3650d", 0),
+    ] {
+        let (code, out, err) = run(&demo, &format!("{line} --node mgr-1 --yes")).await;
+        assert_eq!(code, expected, "{line}: {out}{err}");
+    }
+    assert_eq!(writes(&demo), Vec::<String>::new());
+
+    let line =
+        "prune --node mgr-1 --older-than 3650d --volume restic_cache --container backup --yes";
+    let (code, json) = run_json(&demo, &Vec::from_iter(line.split(' '))).await;
+    assert_eq!(code, 0, "{json:#}");
+    assert_eq!(named(&json["containers"], "backup")["result"], "removed");
+    assert_eq!(named(&json["volumes"], "restic_cache")["result"], "removed");
+    assert_eq!(writes(&demo).len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn plan_for_a_volume_offers_to_remove_the_stopped_container_that_blocks_it() {
+    let (demo, _dir) = serve("calm", &[]);
+    let mut live = HeadlessUi::start(&demo, false);
+    live.wait_until_loaded().await;
+    live.command("volumes").await;
+    live.keys("/restic_cache\r").await;
+    live.wait_for("Volumes 1/").await;
+    live.key(KeyCode::Delete, KeyModifiers::NONE).await;
+    live.wait_for("stopped container backup").await;
+    live.key(KeyCode::Char('g'), KeyModifiers::CONTROL).await;
+    live.keys("restic_cache\r").await;
+    live.wait_for("Done: remove volume").await;
+    assert_eq!(audit_results(&live, "container", "backup"), ["sent", "taken"]);
+    assert_eq!(audit_results(&live, "volume", "restic_cache"), ["sent", "taken"]);
+}

@@ -4,7 +4,10 @@ use skep::{
     action::plan::cleanup::{CleanupPlan, RemovalOutcome, RemovalReport},
     cluster::{
         NodeId,
-        hosts::{CacheRecord, DiskScope, DiskUsage, LogOwner, LogUsage, StoredImage, StoredVolume},
+        hosts::{
+            CacheRecord, ContainerManager, DiskScope, DiskUsage, LogOwner, LogUsage,
+            StoredContainer, StoredImage, StoredVolume,
+        },
     },
     session::{Command, Event, StorageEvent, StorageRequest, Token},
     ui::Effect,
@@ -135,7 +138,7 @@ fn prune_shows_its_plan_and_then_its_progress() {
     driver.keys(":images<enter>K");
     respond_with_images(&mut driver);
     assert_line(&driver, 80, &["Plan: prune images"]);
-    assert_line(&driver, 80, &["- shop/api:1.2"]);
+    assert_line(&driver, 80, &["200 MiB", "image shop/api:1.2"]);
     driver.keys("x");
     assert_line(&driver, 80, &["shop/api:1.8 on m1", "shop_api"]);
     assert_line(&driver, 80, &["n2 is skipped"]);
@@ -243,4 +246,53 @@ fn volume_is_removed_from_one_node_after_its_name_is_typed() {
     driver.keys("<tab>old<enter>");
     let plan = applied(&driver).unwrap();
     assert_eq!((plan.removals.len(), &plan.removals[0].node), (1, &node("n2")));
+}
+
+#[test]
+fn prune_removes_only_the_marked_data_and_a_volume_only_with_its_container() {
+    let container = |name: &str, manager, is_stopped, volume: &str| StoredContainer {
+        id: name.into(),
+        name: name.into(),
+        manager,
+        is_stopped,
+        size: Some(1),
+        volumes: vec![volume.into()],
+    };
+    let volume = |name: &str, size, containers| StoredVolume {
+        name: name.into(),
+        driver: "local".into(),
+        size: Some(size),
+        containers,
+        ..StoredVolume::default()
+    };
+    let containers = vec![
+        container("stopped", ContainerManager::User, true, "blocked"),
+        container("running", ContainerManager::User, false, "busy"),
+        container("exited-task", ContainerManager::Swarm, true, "other"),
+        container("helper", ContainerManager::Skep, true, "other"),
+    ];
+    let volumes = vec![volume("busy", 9, 1), volume("blocked", 8, 1), volume("idle", 7, 0)];
+    let mut driver = driver(false);
+    driver.keys(":images<enter>K");
+    respond_with_images(&mut driver);
+    driver.keys("<c-a>");
+    let events = vec![
+        StorageEvent::Volumes(node("m1"), Ok(volumes)),
+        StorageEvent::Containers(node("m1"), Ok(containers)),
+    ];
+    respond(&mut driver, events);
+
+    let marks =
+        |driver: &Driver| ["[ ]", "[x]"].map(|mark| driver.screen(80, 24).matches(mark).count());
+    assert_eq!(marks(&driver), [3, 0]);
+    driver.keys(" ");
+    assert_eq!(marks(&driver), [1, 2]);
+    driver.keys("G ");
+    assert_eq!(marks(&driver), [3, 0], "the volume can't go without its container");
+
+    driver.keys("g <enter>y<enter>");
+    assert!(applied(&driver).is_none());
+    driver.keys("<c-u>3 items<enter>");
+    let names = Vec::from_iter(applied(&driver).unwrap().removals.iter().map(|r| r.name()));
+    assert_eq!(names, ["shop/api:1.2", "stopped", "blocked"]);
 }

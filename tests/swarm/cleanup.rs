@@ -201,3 +201,74 @@ pub fn finds_and_frees_disk_space(lab: &Lab) {
     }
     ssh.assert_no_leftovers();
 }
+
+pub fn removes_only_the_named_containers_and_volumes(lab: &Lab) {
+    let ssh = Ssh::new(&[lab]);
+    let config = config(&ssh, lab, "ssh = \"root@{addr}\"", &[]);
+    let endpoint = lab.endpoint(1);
+    let skep = |node: u32, line: &str| {
+        let line = format!("--config {config} -H {endpoint} {line} --node node{node} --yes");
+        ssh.skep(&Vec::from_iter(line.split(' ')))
+    };
+    let list = |node: u32, line: &str| {
+        let text = lab.docker(node, &Vec::from_iter(line.split(' ')));
+        std::collections::BTreeSet::from_iter(text.lines().map(str::to_owned))
+    };
+    let containers = |node| list(node, "ps -a -f name=tidy- --format {{.Names}}");
+    let volumes = |node| list(node, "volume ls -q -f name=tidy-");
+
+    for node in [1, 2, 3] {
+        let write = "busybox dd if=/dev/zero of=/layer bs=1M count=3; echo precious >/v/file";
+        for (name, flag, script) in [
+            ("a", "--attach=stderr", write),
+            ("b", "--attach=stderr", write),
+            ("c", "--attach=stderr", write),
+            ("kept", "--attach=stderr", write),
+            ("running", "--detach", "sleep 100000"),
+        ] {
+            let line = format!(
+                "run {flag} --network=none --name tidy-{name} -v tidy-{name}:/v lab/app:1.0 sh -c"
+            );
+            lab.docker(node, &Vec::from_iter(line.split(' ').chain([script])));
+        }
+        lab.docker(node, &["volume", "create", "tidy-unused"]);
+
+        for (line, reason) in [
+            ("container rm tidy-running", "is running"),
+            ("volume rm tidy-running --with-containers", "by tidy-running"),
+            ("volume rm tidy-b", "stopped container tidy-b"),
+        ] {
+            let (code, text) = skep(node, line);
+            assert!(code == 1 && text.contains(reason), "{line}: {text}");
+        }
+        for (line, shown) in [
+            ("container rm tidy-a", "3 MiB"),
+            ("volume rm tidy-b --with-containers", "Removed 2 of 2"),
+            ("prune --older-than 36500d --container tidy-c --volume tidy-c", "Removed 2 of 2"),
+        ] {
+            let (code, text) = skep(node, line);
+            assert!(code == 0 && text.contains(shown), "{line}: {text}");
+        }
+
+        assert_eq!(Vec::from_iter(containers(node)), ["tidy-kept", "tidy-running"]);
+        assert_eq!(
+            Vec::from_iter(volumes(node)),
+            ["tidy-a", "tidy-kept", "tidy-running", "tidy-unused"]
+        );
+        let read = "run --rm --network=none -v tidy-a:/v lab/app:1.0 cat /v/file";
+        assert_eq!(Vec::from_iter(list(node, read)), ["precious"]);
+        lab.docker(node, &["rm", "--force", "tidy-kept", "tidy-running"]);
+        lab.docker(node, &["volume", "rm", "tidy-a", "tidy-kept", "tidy-running", "tidy-unused"]);
+    }
+
+    service(
+        lab,
+        "create",
+        "--name ended --restart-condition none --constraint node.hostname==node1 lab/app:1.0 sh -c exit",
+    );
+    let find_task = || lab.docker(1, &["ps", "-aq", "-f=name=ended", "-f=status=exited"]);
+    wait(LONG_TIMEOUT, "the task has exited", || !find_task().is_empty());
+    let (code, text) = skep(1, &format!("container rm {}", find_task()));
+    assert!(code == 1 && text.contains("belongs to a task") && !find_task().is_empty(), "{text}");
+    ssh.assert_no_leftovers();
+}

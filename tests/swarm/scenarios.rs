@@ -274,6 +274,10 @@ pub const REGULAR: &[Scenario] = &[
         "volumes: files are listed and copied, and no link is followed",
         volume_files::lists_and_copies_without_following_links,
     ),
+    shared(
+        "cleanup: only the named containers and volumes are removed",
+        cleanup::removes_only_the_named_containers_and_volumes,
+    ),
     shared("volumes: an image is copied between engines", volumes::image_reaches_other_engines),
     fresh(
         "volumes: a full disk, a cut connection and a killed skep lose nothing",

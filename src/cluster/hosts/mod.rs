@@ -23,7 +23,8 @@ pub use plan_facts::{
     ContainerStorage, ImageNeed, MountedVolume, NodeContents, NodeFacts, NodeQuery, Pull,
 };
 pub use storage::{
-    ImageInUse, NodeListings, StoredImage, StoredVolume, is_image_id, reference_key,
+    ContainerManager, ImageInUse, NodeListings, StoredContainer, StoredImage, StoredVolume,
+    is_image_id, reference_key,
 };
 pub use versions::{
     VERSION_HEADINGS, VersionCell, VersionRow, majority_versions, version_matrix, version_widths,

@@ -132,3 +132,33 @@ pub struct StoredVolume {
     /// The IDs of those containers that belong to tasks and have no process.
     pub exited_tasks: Vec<String>,
 }
+
+/// A container, as far as its node's disk is concerned. All of its strings are untrusted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredContainer {
+    pub id: Arc<str>,
+    pub name: Arc<str>,
+    pub manager: ContainerManager,
+    /// True if the container has no process, and is not about to get one.
+    pub is_stopped: bool,
+    /// The size of the writable layer in bytes. It is measured only for a removable container.
+    pub size: Option<u64>,
+    /// The names of the volumes that the container mounts.
+    pub volumes: Vec<Arc<str>>,
+}
+
+/// What creates and removes a container.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ContainerManager {
+    Swarm,
+    /// The container is a helper that gives skep access to a volume.
+    Skep,
+    /// A person, or a tool such as Docker Compose.
+    User,
+}
+
+impl StoredContainer {
+    pub fn is_removable(&self) -> bool {
+        self.is_stopped && self.manager == ContainerManager::User
+    }
+}

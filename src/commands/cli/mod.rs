@@ -11,6 +11,7 @@ pub use crate::service::ServiceCommand;
 use crate::{
     check::CheckArgs,
     config::ConfigArgs,
+    container::ContainerCommand,
     cp::CpArgs,
     demo_serve::DemoServeArgs,
     df::DfArgs,
@@ -158,6 +159,12 @@ pub enum CliCommand {
     Df(DfArgs),
     /// Remove images that no service, rollback or container needs from the nodes
     Prune(PruneArgs),
+    /// Remove a stopped container that Swarm doesn't own
+    Container {
+        /// The subcommand.
+        #[command(subcommand)]
+        command: ContainerCommand,
+    },
     /// Copy an image between nodes
     Image {
         /// The subcommand.

@@ -17,7 +17,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ),
     ("Deploy and change", &["stack", "service", "task", "secret", "config", "network"]),
     ("Work in containers", &["exec", "run", "cp", "port-forward"]),
-    ("Maintain", &["node", "rebalance", "volume", "image", "prune"]),
+    ("Maintain", &["node", "rebalance", "volume", "image", "container", "prune"]),
     ("Monitor", &["monitor", "silence"]),
 ];
 

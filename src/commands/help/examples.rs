@@ -37,6 +37,7 @@ pub const EXAMPLES: &[&str] = &[
     "prune --dry-run",
     "prune --node node3 --build-cache",
     "image copy shop/api:1.8 --from node1 --to node2",
+    "container rm old-backup --node node3",
     "volume ls",
     "volume files shop_dbdata:/base",
     "volume cp shop_dbdata:/postgresql.conf .",

@@ -11,6 +11,7 @@ pub(super) mod investigate;
 pub(super) mod job;
 pub(super) mod output;
 pub(super) mod read_swarms;
+pub mod removal;
 pub(super) mod stays;
 pub(super) mod table;
 pub(super) mod target;

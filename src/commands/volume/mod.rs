@@ -23,12 +23,13 @@ use self::{
     files::{CopyArgs, FilesArgs},
 };
 use crate::{
-    CommandContext, prune,
+    CommandContext,
     shared::{
         apply::{Reviewer, grant_for},
         args::ConfirmArgs,
         error::{FAILED, UNKNOWN, WithExitCode},
         output::{print, print_notices},
+        removal::NodeRemoval,
         table::{format_columns, json_text},
     },
 };
@@ -53,17 +54,24 @@ pub enum VolumeCommand {
     Restore(RestoreArgs),
     /// Remove one node's copy of a volume, with its data
     #[command(visible_alias = "remove")]
-    Rm {
-        /// Volume name
-        #[arg(value_name = "NAME")]
-        name: String,
-        /// Node to remove the volume from
-        #[arg(long, value_name = "NODE")]
-        node: String,
-        /// How the plan is confirmed.
-        #[command(flatten)]
-        confirm: ConfirmArgs,
-    },
+    Rm(RemoveArgs),
+}
+
+/// The arguments of `skep volume rm`.
+#[derive(Debug, clap::Args)]
+pub struct RemoveArgs {
+    /// Volume name
+    #[arg(value_name = "NAME")]
+    pub name: String,
+    /// Node to remove the volume from
+    #[arg(long, value_name = "NODE")]
+    pub node: String,
+    /// First remove the stopped containers that mount the volume
+    #[arg(long)]
+    pub with_containers: bool,
+    /// How the plan is confirmed.
+    #[command(flatten)]
+    pub confirm: ConfirmArgs,
 }
 
 pub async fn run(cx: &CommandContext<'_>, command: &VolumeCommand) -> Result<u8> {
@@ -73,7 +81,7 @@ pub async fn run(cx: &CommandContext<'_>, command: &VolumeCommand) -> Result<u8>
         VolumeCommand::Cp(args) => files::copy(cx, args).await,
         VolumeCommand::Backup(args) => archive::back_up(cx, args).await,
         VolumeCommand::Restore(args) => archive::restore(cx, args).await,
-        VolumeCommand::Rm { name, node, confirm } => remove(cx, name, node, *confirm).await,
+        VolumeCommand::Rm(args) => remove(cx, args).await,
     }
 }
 
@@ -187,33 +195,18 @@ fn listing(nodes: &[NodeId], store: &Store, json: bool) -> String {
 }
 
 /// Removes the volume `name` from `node` after confirmation.
-async fn remove(
-    cx: &CommandContext<'_>,
-    name: &str,
-    node: &str,
-    confirm: ConfirmArgs,
-) -> Result<u8> {
-    let cluster = cx.cluster()?;
-    let grant = grant_for(cluster, confirm)?;
-    let mut session = cx.open(Needs::specs()).await?;
-    let id = session.store().find_node(node)?.id.clone();
-    let engines = session.nodes().on_request();
-    engines.log_in(std::slice::from_ref(&id)).await;
-    let engine = engines.engine(&id).await.map_err(|e| anyhow!("{}; {}", e.reason, e.hint))?;
-    let volumes = engine.stored_volumes(false).await?;
-    let volume = volumes.iter().find(|volume| &*volume.name == name);
+async fn remove(cx: &CommandContext<'_>, args: &RemoveArgs) -> Result<u8> {
+    let RemoveArgs { name, node, with_containers, confirm } = args;
+    let mut removal = NodeRemoval::open(cx, node, *confirm).await?;
+    let volumes = removal.engine.stored_volumes(false).await?;
+    let volume = volumes.iter().find(|volume| *volume.name == **name);
     let volume = volume.with_context(|| format!("{node} has no volume {name}"))?;
+    let containers = removal.engine.stored_containers().await?;
 
-    let make_plan = |store: &Store| CleanupPlan::remove_volume(ClusterNo(0), &id, volume, store);
-    let plan = session.evaluate(make_plan).await??;
-    let reviewer =
-        Reviewer { refusal: "nothing was removed".into(), ..Reviewer::new(cluster, confirm) };
-    let approve = |grant: &_, answer: &_| plan.clone().approve(grant, answer);
-    let Some(approved) = reviewer.review(&plan.outline(), grant.as_ref(), approve).await? else {
-        return Ok(0);
-    };
-
-    let progress = prune::apply(cx, approved, &session, &engines).await;
-    print(&format!("{}\n", progress.summary()))?;
-    Ok(if progress.is_success() { 0 } else { FAILED })
+    let id = removal.node.clone();
+    let make_plan =
+        |store: &Store| CleanupPlan::remove_volume(ClusterNo(0), &id, volume, &containers, store);
+    let mut plan = removal.session.evaluate(make_plan).await??;
+    plan.is_blocked_by_containers &= !with_containers;
+    removal.run(cx, plan).await
 }

@@ -19,6 +19,7 @@ use super::{
     http::response::{ApiResult, api_error, build_response, ok},
     render,
     sim::{Nanos, SECOND, Sim, SimState, SimTask},
+    storage,
     story::DAY,
 };
 
@@ -32,6 +33,7 @@ struct StandaloneContainer {
     port: Option<(u16, u16)>,
     project: &'static str,
     env: &'static [&'static str],
+    volumes: &'static [&'static str],
     /// The start time, relative to the creation of the Swarm.
     started: Nanos,
     /// The run time and exit code, if the container has exited.
@@ -57,6 +59,7 @@ const STANDALONE_CONTAINERS: [StandaloneContainer; 3] = [
         port: None,
         project: "",
         env: &[],
+        volumes: &[],
         started: 78 * DAY,
         ended: None,
     },
@@ -71,6 +74,7 @@ const STANDALONE_CONTAINERS: [StandaloneContainer; 3] = [
             "REGISTRY_HTTP_SECRET=5up3r",
             "REGISTRY_PROXY_REMOTEURL=https://registry-1.docker.io",
         ],
+        volumes: &[],
         started: 78 * DAY,
         ended: None,
     },
@@ -82,6 +86,7 @@ const STANDALONE_CONTAINERS: [StandaloneContainer; 3] = [
         port: None,
         project: "",
         env: &["RESTIC_PASSWORD=b33s"],
+        volumes: &["restic_cache"],
         started: 90 * DAY - 3 * 3_600 * SECOND,
         ended: Some((40 * SECOND, 1)),
     },
@@ -168,7 +173,7 @@ impl SimContainer {
             env: container.env.iter().map(ToString::to_string).collect(),
             labels,
             ports: container.port.into_iter().collect(),
-            volumes: Vec::new(),
+            volumes: container.volumes.iter().map(ToString::to_string).collect(),
             memory: 0,
             created: container.started(sim),
             started: container.started(sim),
@@ -216,6 +221,7 @@ impl SimContainer {
             "Created": self.created / SECOND,
             "Ports": self.list_ports(),
             "Labels": self.labels,
+            "SizeRw": storage::writable_size(&self.name),
             "State": self.state(),
             "Status": self.status(now),
             "HostConfig": { "NetworkMode": "bridge" },
@@ -280,8 +286,10 @@ fn all(sim: &Sim, node: &str) -> Vec<SimContainer> {
     let local_tasks = sim.tasks.values().filter(|task| task.node.as_deref() == Some(node));
     let mut all: Vec<SimContainer> =
         local_tasks.filter_map(|task| SimContainer::from_task(sim, task)).collect();
-    let standalone = STANDALONE_CONTAINERS.iter().filter(|_| node == sim.leader());
-    all.extend(standalone.map(|container| SimContainer::from_standalone(container, sim)));
+    let standalone = STANDALONE_CONTAINERS.iter();
+    if node == sim.leader() {
+        all.extend(standalone.map(|container| SimContainer::from_standalone(container, sim)));
+    }
     all.extend(sim.storage_of(node).helpers.iter().map(|(name, (volume, labels))| SimContainer {
         id: name.clone(),
         name: name.clone(),
@@ -296,6 +304,7 @@ fn all(sim: &Sim, node: &str) -> Vec<SimContainer> {
         started: 0,
         ended: None,
     }));
+    all.retain(|container| !sim.storage_of(node).removed_containers.contains(&container.id));
     // The engine lists the newest first.
     all.shared_sort_by(|a, b| b.created.cmp(&a.created).then_with(|| a.id.cmp(&b.id)));
     all
@@ -372,6 +381,24 @@ pub(super) fn stop(sim: &mut Sim, node: &str, container: &str) -> ApiResult {
         return Ok(build_response(StatusCode::NOT_MODIFIED, ""));
     }
     sim.fail(number, SimState::Failed, 143, "task: non-zero exit (143)");
+    Ok(build_response(StatusCode::NO_CONTENT, ""))
+}
+
+/// Handles `DELETE /containers/{id}`, without force. The container's volumes stay.
+pub(super) fn remove(sim: &mut Sim, node: &str, name_or_id: &str) -> ApiResult {
+    let all = all(sim, node);
+    let container = find(&all, name_or_id);
+    let container =
+        container.ok_or_else(|| api_error(404, format!("No such container: {name_or_id}")))?;
+    if container.state() == "running" {
+        return Err(api_error(409, "cannot remove container: container is running"));
+    }
+
+    let storage = sim.storage_of_mut(node);
+    storage.kept_volumes.extend(container.volumes.iter().cloned());
+    if storage.helpers.remove(&container.id).is_none() {
+        storage.removed_containers.insert(container.id.clone());
+    }
     Ok(build_response(StatusCode::NO_CONTENT, ""))
 }
 

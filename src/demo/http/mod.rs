@@ -255,7 +255,7 @@ async fn route_containers(
         ("PUT", [id, "archive"]) => {
             containers::files::write(&mut shared.sim_mut(), node, id, file, body)
         }
-        ("DELETE", [id]) => transfer::remove_helper(&mut shared.sim_mut(), node, id),
+        ("DELETE", [id]) => containers::remove(&mut shared.sim_mut(), node, id),
         ("POST", [id, "stop"]) => containers::stop(&mut shared.sim_mut(), node, id),
         ("POST", [id, "exec"]) => containers::exec::create(&mut shared.sim_mut(), node, id, body),
         _ => Err(api_error(404, "page not found")),

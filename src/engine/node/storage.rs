@@ -1,4 +1,4 @@
-//! Lists and removes the images and volumes on a node.
+//! Lists and removes the images, volumes and containers on a node.
 //!
 //! Objects are removed one at a time and never with force. The engine's prune endpoints for images
 //! and volumes don't know what a Swarm still needs, so they are not on the allow-list.
@@ -13,11 +13,16 @@ use bollard::{
         RemoveVolumeOptions,
     },
 };
+use skep_base::text::truncate_message;
 use skep_cluster::{
     Timestamp,
-    hosts::{ContainerStorage, ImageInUse, MountedVolume, NodeContents, StoredImage, StoredVolume},
+    hosts::{
+        ContainerManager, ContainerStorage, ImageInUse, MountedVolume, NodeContents,
+        StoredContainer, StoredImage, StoredVolume,
+    },
 };
 
+use super::transfer::HELPER_LABEL;
 use crate::{
     client::Engine,
     error::{EngineError, Result},
@@ -28,6 +33,8 @@ use crate::{
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for measuring or deleting data, for which the engine visits every file.
 pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(120);
+/// The maximum number of containers whose IDs are sent in one request.
+const MAX_MEASURED_CONTAINERS: usize = 500;
 
 impl Engine {
     /// Lists the images on this node, with the number of containers that use each.
@@ -127,6 +134,32 @@ impl Engine {
         self.call(LIST_TIMEOUT, Limits::BUFFERED, list).await
     }
 
+    /// Lists the containers on this node, and measures those that can be removed.
+    ///
+    /// # Errors
+    /// Fails if the containers can't be listed. A size that can't be measured is unknown.
+    pub async fn stored_containers(&self) -> Result<Vec<StoredContainer>> {
+        let summaries = self.container_summaries().await?;
+        let mut containers = Vec::from_iter(summaries.into_iter().map(stored_container));
+        let removable = containers.iter().filter(|container| container.is_removable());
+        let ids = Vec::from_iter(removable.take(MAX_MEASURED_CONTAINERS).map(|c| c.id.to_string()));
+        if ids.is_empty() {
+            return Ok(containers);
+        }
+
+        let filters = Some(HashMap::from([("id".to_owned(), ids)]));
+        let options = ListContainersOptions { all: true, size: true, filters, limit: None };
+        let list = |docker: Docker| async move { docker.list_containers(Some(options)).await };
+        let measured = self.call(DISK_TIMEOUT, Limits::BUFFERED, list).await.unwrap_or_default();
+        // The engine omits a size of 0.
+        let sizes: HashMap<String, i64> =
+            measured.into_iter().filter_map(|c| Some((c.id?, c.size_rw.unwrap_or(0)))).collect();
+        for container in containers.iter_mut().filter(|container| container.is_removable()) {
+            container.size = sizes.get(&*container.id).and_then(|size| u64::try_from(*size).ok());
+        }
+        Ok(containers)
+    }
+
     /// Lists the volumes on this node, except for CSI cluster volumes, which belong to the Swarm.
     /// With `with_sizes`, the engine also measures every volume, which can take minutes.
     ///
@@ -145,19 +178,12 @@ impl Engine {
 
         let mut users: HashMap<String, usize> = HashMap::new();
         let mut exited: HashMap<String, Vec<String>> = HashMap::new();
-        for container in containers {
-            let is_task = container
-                .labels
-                .is_some_and(|labels| labels.contains_key("com.docker.swarm.service.id"));
-            let is_idle = container
-                .state
-                .is_some_and(|state| matches!(state.as_ref(), "created" | "exited" | "dead"));
-            for name in container.mounts.into_iter().flatten().filter_map(|mount| mount.name) {
-                *users.entry(name.clone()).or_default() += 1;
-                exited
-                    .entry(name)
-                    .or_default()
-                    .extend(container.id.clone().filter(|_| is_task && is_idle));
+        for container in containers.into_iter().map(stored_container) {
+            for name in &container.volumes {
+                *users.entry(name.to_string()).or_default() += 1;
+                if container.manager == ContainerManager::Swarm && container.is_stopped {
+                    exited.entry(name.to_string()).or_default().push(container.id.to_string());
+                }
             }
         }
         let volumes = listed.volumes.unwrap_or_default().into_iter();
@@ -204,6 +230,33 @@ impl Engine {
 /// API versions omit the descriptor.
 fn is_in_containerd_store(image: &ImageSummary) -> bool {
     image.descriptor.is_some() || image.repo_digests.iter().any(|name| name.ends_with(&image.id))
+}
+
+fn stored_container(container: ContainerSummary) -> StoredContainer {
+    let has_label = |key| container.labels.as_ref().is_some_and(|labels| labels.contains_key(key));
+    let manager = if has_label("com.docker.swarm.service.id") {
+        ContainerManager::Swarm
+    } else if has_label(HELPER_LABEL) {
+        ContainerManager::Skep
+    } else {
+        ContainerManager::User
+    };
+    let id = container.id.unwrap_or_default();
+    // A legacy link adds a name such as `/client/alias`.
+    let mut names = container.names.iter().flatten().map(|name| name.trim_start_matches('/'));
+    let name = names.find(|name| !name.contains('/')).unwrap_or(&id);
+    let volumes = container.mounts.into_iter().flatten().filter_map(|mount| mount.name);
+
+    StoredContainer {
+        name: truncate_message(name).into(),
+        id: id.as_str().into(),
+        manager,
+        is_stopped: container
+            .state
+            .is_some_and(|state| matches!(state.as_ref(), "created" | "exited" | "dead")),
+        size: None,
+        volumes: volumes.filter(|name| !name.is_empty()).map(Arc::from).collect(),
+    }
 }
 
 fn mounted_volume(mount: MountPoint) -> Option<MountedVolume> {

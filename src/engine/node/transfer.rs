@@ -27,7 +27,7 @@ const SAVE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// The directory in which a helper container has its volume.
 pub const HELPER_MOUNT: &str = "skep-volume";
 /// The label of a helper container. Its value identifies the process that created the container.
-const HELPER_LABEL: &str = "skep.helper";
+pub(super) const HELPER_LABEL: &str = "skep.helper";
 /// The image of helper containers. It has no files.
 const HELPER_IMAGE: &str = "skep-helper:empty";
 /// The maximum number of attempts to import the helper image. Another transfer's cleanup can remove

@@ -11,7 +11,10 @@ pub(crate) mod shell;
 pub use nodes::{
     NodeAccess, NodeAccessError, NodeAccessStatus, NodeEngines,
     facts::read_node_facts,
-    storage::{NodeReads, load_retained_images, read_disk_usage, read_images, read_volumes},
+    storage::{
+        NodeReads, load_retained_images, read_containers, read_disk_usage, read_images,
+        read_volumes,
+    },
     survey::survey_nodes,
 };
 pub use shell::{

@@ -13,7 +13,9 @@ use crate::{
         NodeEngines,
         nodes::{
             facts::read_node_facts,
-            storage::{load_retained_images, read_disk_usage, read_images, read_volumes},
+            storage::{
+                load_retained_images, read_containers, read_disk_usage, read_images, read_volumes,
+            },
         },
     },
     actor::Actor,
@@ -74,6 +76,22 @@ impl Actor {
                     while let Some(read) = reads.join_next().await {
                         let Ok((node, volumes)) = read else { continue };
                         send(&out, token, StorageEvent::Volumes(node, volumes)).await?;
+                    }
+                    send(&out, token, StorageEvent::Finished).await
+                });
+            }
+            StorageRequest::Data { nodes, with_sizes } => {
+                let engines = self.nodes.on_request();
+                let mut volumes = read_volumes(&engines, nodes.clone(), with_sizes);
+                let mut containers = read_containers(&engines, nodes);
+                tokio::spawn(async move {
+                    while let Some(read) = volumes.join_next().await {
+                        let Ok((node, volumes)) = read else { continue };
+                        send(&out, token, StorageEvent::Volumes(node, volumes)).await?;
+                    }
+                    while let Some(read) = containers.join_next().await {
+                        let Ok((node, containers)) = read else { continue };
+                        send(&out, token, StorageEvent::Containers(node, containers)).await?;
                     }
                     send(&out, token, StorageEvent::Finished).await
                 });

@@ -23,7 +23,9 @@ use skep_cluster::{
     TaskId, TaskScope, Timestamp,
     evidence::LogActivity,
     grant::ClusterNo,
-    hosts::{DiskScope, DiskUsage, NodeFacts, NodeQuery, StoredImage, StoredVolume},
+    hosts::{
+        DiskScope, DiskUsage, NodeFacts, NodeQuery, StoredContainer, StoredImage, StoredVolume,
+    },
     logs::SourceError,
     usage::{PastSamples, SampleBatch, SampleTarget},
     volumes::Stay,
@@ -146,6 +148,8 @@ pub enum StorageRequest {
     DiskUsage(NodeId),
     /// Lists the volumes on `nodes`, and optionally measures them.
     Volumes { nodes: Vec<NodeId>, with_sizes: bool },
+    /// Like [`Self::Volumes`], but also lists the containers, for a plan that may remove either.
+    Data { nodes: Vec<NodeId>, with_sizes: bool },
     /// Runs the lookups of a plan.
     Facts(Box<NodeQuery>),
     /// Applies a cleanup plan.
@@ -161,6 +165,8 @@ pub enum StorageEvent {
     Images(NodeId, Result<Vec<StoredImage>, String>),
     /// The volumes on a node, or the reason that they cannot be listed.
     Volumes(NodeId, Result<Vec<StoredVolume>, String>),
+    /// The containers on a node, or the reason that they cannot be listed.
+    Containers(NodeId, Result<Vec<StoredContainer>, String>),
     /// The disk usage of a node, or the reason that it cannot be measured.
     DiskUsage(NodeId, DiskScope, Result<DiskUsage, String>),
     /// The results of a plan's lookups. This is the only response to their request.

@@ -130,6 +130,7 @@ pub enum ActionKind {
     FollowSuggestion,
     PruneLocal,
     PruneBuildCache,
+    PruneData,
     Apply,
     ToggleDiff,
 }

@@ -143,6 +143,15 @@ pub(super) fn actions() -> Vec<Action> {
             ..DEFAULTS
         },
         Action {
+            kind: ActionKind::PruneData,
+            id: "prune-data",
+            keys: &["A", "Ctrl-a"],
+            description: "in a prune, mark stopped containers and unused volumes",
+            contexts: &[Plan],
+            writes: true,
+            ..DEFAULTS
+        },
+        Action {
             kind: ActionKind::ShowPlan,
             id: "show-plan",
             keys: &["Ctrl-s"],

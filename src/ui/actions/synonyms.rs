@@ -69,6 +69,7 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("network ls", "networks"),
     // These open the view whose footer has the key.
     ("volume rm", "volumes"),
+    ("container rm", "containers"),
     ("network create", "networks"),
     ("network rm", "networks"),
     ("secret create", "secrets"),

@@ -840,7 +840,8 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             kind: ActionKind::Prune,
             id: "prune",
             keys: &["K"],
-            description: "remove unused images (Nodes and Images)",
+            description: "free disk space (Nodes and Images)",
+            footer: Some("prune"),
             contexts: &[Table],
             writes: true,
             ..DEFAULTS

@@ -73,6 +73,8 @@ pub(crate) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
     }
     let used: usize = spans.iter().map(Span::width).sum();
     let on_stack = matches!(state.subject(), Some(Subject::Stack(name)) if !name.is_empty());
+    let offers_removal =
+        on_stack || matches!(state.subject(), Some(Subject::Volume(_) | Subject::Container(..)));
     let mut offered: Vec<(ActionKind, &str)> = match screen.footer() {
         Some(custom) => {
             let is_offered = |act| !action(act).writes || state.is_available(action(act));
@@ -81,7 +83,7 @@ pub(crate) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
         None => ACTIONS
             .iter()
             .filter(|a| {
-                (a.footer.is_some() || on_stack && a.kind == ActionKind::Remove)
+                (a.footer.is_some() || offers_removal && a.kind == ActionKind::Remove)
                     && state.is_available(a)
             })
             .map(|a| match a.kind {

@@ -1,17 +1,18 @@
-//! Reads the images and volumes on nodes, plans their removal and tracks its progress.
+//! Reads the images, volumes and containers on nodes, plans their removal and tracks its progress.
 
 use std::sync::Arc;
 
-use skep_action::plan::cleanup::{ApprovedCleanup, CleanupPlan, CleanupProgress, PruneOptions};
+use skep_action::plan::cleanup::{ApprovedCleanup, CleanupPlan, CleanupProgress};
 use skep_base::{sort::SharedSort, text::pluralize};
-use skep_cluster::{NodeId, Subject, hosts::DiskScope};
+use skep_cluster::{ContainerId, NodeId, Subject, hosts::DiskScope};
 use skep_session::{Command, StorageEvent, StorageRequest, Token};
 
 use crate::{
     operate::{Operator, pending::PendingOperation},
     popup::{
         Popup,
-        review::{CleanupReview, PruneReview},
+        prune_marks::PruneMarks,
+        review::{CleanupReview, PruneRequest, PruneReview},
     },
     state::{operations::CleanupOperation, storage::DiskMeasurement},
 };
@@ -31,16 +32,40 @@ impl Operator<'_> {
         if nodes.is_empty() {
             nodes.extend(self.cluster.model.live().nodes().map(|node| node.id.clone()));
         }
-        self.prune_nodes(nodes, PruneOptions::default());
+        self.read_for_prune(PruneRequest { nodes, ..PruneRequest::default() });
     }
 
-    /// Reads `nodes`, and then plans their prune.
-    pub(crate) fn prune_nodes(&mut self, nodes: Vec<NodeId>, options: PruneOptions) {
+    /// Reads the nodes of `request`, and then plans their prune.
+    pub(crate) fn read_for_prune(&mut self, request: PruneRequest) {
+        let nodes = request.nodes.clone();
+        let scope = request.options.disk_scope();
         let description = format!("the images on {}", pluralize(nodes.len(), "node", "nodes"));
-        let token =
-            self.wait("Reading", description, PendingOperation::Prune(nodes.clone(), options));
+        let token = self.wait("Reading", description, PendingOperation::Prune(request));
         self.cluster.model.storage.prune_usage.clear();
-        self.cluster.request_images(token, nodes, Some(options.disk_scope()));
+        self.cluster.request_images(token, nodes, Some(scope));
+    }
+
+    /// Measures the volumes and containers of the nodes that have responded, and then lists them.
+    pub(crate) fn read_for_marking(&mut self, request: PruneRequest) {
+        let mut nodes = request.nodes.clone();
+        nodes.retain(|node| self.cluster.model.storage.images.on(node).is_some());
+        let description = format!("the volumes on {}", pluralize(nodes.len(), "node", "nodes"));
+        let token = self.wait("Measuring", description, PendingOperation::MarkForPrune(request));
+        self.request_data(token, nodes, true);
+    }
+
+    fn request_data(&mut self, token: Token, nodes: Vec<NodeId>, with_sizes: bool) {
+        self.cluster
+            .send_command(Command::Storage(token, StorageRequest::Data { nodes, with_sizes }));
+    }
+
+    /// Reads a container again, and then plans its removal.
+    pub(crate) fn remove_container(&mut self, node: &NodeId, id: &ContainerId) {
+        if self.can_start_cleanup() {
+            let next = PendingOperation::RemoveContainer(node.clone(), id.clone());
+            let token = self.wait("Measuring", "the container".to_owned(), next);
+            self.request_data(token, vec![node.clone()], false);
+        }
     }
 
     /// Plans the removal of the selected volume from one of the nodes that have it.
@@ -59,8 +84,7 @@ impl Operator<'_> {
         }
         let next = PendingOperation::RemoveVolume(name.clone(), nodes.clone());
         let token = self.wait("Reading", format!("the volume {name}"), next);
-        let request = StorageRequest::Volumes { nodes, with_sizes: false };
-        self.cluster.send_command(Command::Storage(token, request));
+        self.request_data(token, nodes, false);
     }
 
     /// Returns true if a cleanup may be planned. Otherwise, shows the one that is in progress or
@@ -87,6 +111,9 @@ impl Operator<'_> {
             StorageEvent::Volumes(node, volumes) => {
                 self.cluster.model.storage.set_volumes(node, volumes);
             }
+            StorageEvent::Containers(node, containers) => {
+                self.cluster.model.storage.containers.insert(node, containers);
+            }
             StorageEvent::DiskUsage(node, DiskScope::Full, usage) => {
                 let measurement = DiskMeasurement::Finished(usage, self.cluster.manager_now());
                 self.cluster.model.storage.disk_measurements.insert(node, measurement);
@@ -102,9 +129,17 @@ impl Operator<'_> {
                 }
             }
             StorageEvent::Finished => match self.finish_waiting(token) {
-                Some(PendingOperation::Prune(nodes, options)) => {
-                    self.open_prune_plan(nodes, options)
+                Some(PendingOperation::Prune(request)) => self.open_prune_plan(request),
+                Some(PendingOperation::MarkForPrune(request)) => {
+                    let marks = PruneMarks::new(request, self.cluster);
+                    self.popups.push(Popup::PruneMarks(Box::new(marks)));
                 }
+                Some(PendingOperation::RemoveContainer(node, id)) => match self
+                    .plan_container_removal(&node, &id)
+                {
+                    Ok(plan) => self.review(CleanupReview { plan, alternatives: Vec::new() }, None),
+                    Err(reason) => self.cluster.show_sticky_toast(reason),
+                },
                 Some(PendingOperation::RemoveVolume(name, nodes)) => {
                     self.open_volume_plans(&name, &nodes);
                 }
@@ -113,11 +148,24 @@ impl Operator<'_> {
         }
     }
 
-    fn open_prune_plan(&mut self, nodes: Vec<NodeId>, options: PruneOptions) {
-        match PruneReview::new(self.cluster, nodes, options) {
+    fn open_prune_plan(&mut self, request: PruneRequest) {
+        match PruneReview::new(self.cluster, request) {
             Ok(review) => self.review(review, None),
             Err(missing) => self.cluster.show_sticky_toast(format!("Can't prune: {missing}")),
         }
+    }
+
+    fn plan_container_removal(
+        &self,
+        node: &NodeId,
+        id: &ContainerId,
+    ) -> Result<CleanupPlan, String> {
+        let listing = self.cluster.model.storage.containers.get(node);
+        let containers = listing.ok_or("The node was not read.")?.as_ref()?;
+        let container = containers.iter().find(|container| *container.id == *id.as_str());
+        let container = container.ok_or("The container no longer exists.")?;
+        CleanupPlan::remove_container(self.cluster.no, node, container, self.cluster.model.live())
+            .map_err(|refusal| format!("{refusal}."))
     }
 
     /// Shows one plan for each node that the volume can be removed from, stale copies first.
@@ -131,7 +179,15 @@ impl Operator<'_> {
         for node in &nodes {
             let volumes = storage.volumes.on(node).unwrap_or_default();
             let Some(volume) = volumes.iter().find(|volume| volume.name == *name) else { continue };
-            match CleanupPlan::remove_volume(self.cluster.no, node, volume, store) {
+            let containers =
+                storage.containers.get(node).and_then(|listing| listing.as_deref().ok());
+            match CleanupPlan::remove_volume(
+                self.cluster.no,
+                node,
+                volume,
+                containers.unwrap_or_default(),
+                store,
+            ) {
                 Ok(plan) => plans.push(plan),
                 Err(in_use) => refusal = in_use.to_string(),
             }

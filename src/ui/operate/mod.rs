@@ -259,7 +259,9 @@ impl Operator<'_> {
             | PendingOperation::CheckTags
             | PendingOperation::Deferred(_)
             | PendingOperation::Shell(_)
-            | PendingOperation::Prune(..)
+            | PendingOperation::Prune(_)
+            | PendingOperation::MarkForPrune(_)
+            | PendingOperation::RemoveContainer(..)
             | PendingOperation::RemoveVolume(..) => {}
         }
     }

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use skep_action::plan::{ShellPlan, cleanup::PruneOptions};
-use skep_cluster::{NodeId, Subject};
+use skep_action::plan::ShellPlan;
+use skep_cluster::{ContainerId, NodeId, Subject};
 use skep_session::Token;
 
 use crate::{
     actions::ActionKind,
     popup::{
         form::FormPurpose,
-        review::{ConfirmedTask, OperationReview, Review},
+        review::{ConfirmedTask, OperationReview, PruneRequest, Review},
     },
 };
 
@@ -50,13 +50,18 @@ pub(crate) enum PendingOperation {
     /// Opens the service form.
     Form(FormPurpose),
     /// Prompts for the new content of a config, optionally in the user's editor.
-    RotateConfig { opens_editor: bool },
+    RotateConfig {
+        opens_editor: bool,
+    },
     /// Lists the specs that the service or stack can be rolled back to.
     Rollback,
     /// Hands the terminal to a shell.
     Shell(Box<ShellPlan>),
     /// Plans a prune of these nodes.
-    Prune(Vec<NodeId>, PruneOptions),
+    Prune(PruneRequest),
+    /// Lists the containers and volumes that can be added to a prune.
+    MarkForPrune(PruneRequest),
+    RemoveContainer(NodeId, ContainerId),
     /// Plans the removal of the named volume from one of these nodes.
     RemoveVolume(Arc<str>, Vec<NodeId>),
 }

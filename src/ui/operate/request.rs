@@ -34,7 +34,8 @@ impl Operator<'_> {
                 self.plan_deploy(request, is_canary, can_apply)
             }
             OperatorRequest::PlanMaintenance(request) => self.plan_maintenance(request),
-            OperatorRequest::PlanPrune(nodes, options) => self.prune_nodes(nodes, options),
+            OperatorRequest::PlanPrune(request) => self.read_for_prune(request),
+            OperatorRequest::MarkForPrune(request) => self.read_for_marking(request),
             OperatorRequest::PlanSilence(request) => self.plan_silence(request),
             OperatorRequest::ReadVolume(read) => self.read_volume(read),
             OperatorRequest::OpenForward(plan) => self.open_forward(plan),

@@ -49,6 +49,7 @@ impl Operator<'_> {
             [Subject::Stack(_), _, ..] => self.cluster.show_toast(SINGLE_STACK_HINT),
             [] => self.cluster.show_toast("Nothing is selected to remove."),
             [Subject::Volume(_), ..] => self.remove_volume(selection),
+            [Subject::Container(node, id)] => self.remove_container(node, id),
             [Subject::Node(_), ..] => self.plan(selection, Change::Node(NodeChange::Remove)),
             _ => self.plan(selection, Change::Remove),
         }

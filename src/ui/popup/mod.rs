@@ -15,6 +15,7 @@ pub(crate) mod pages;
 pub(crate) mod palette;
 pub(crate) mod plan;
 pub(crate) mod prompts;
+pub(crate) mod prune_marks;
 pub(crate) mod quit;
 pub(crate) mod request;
 pub(crate) mod review;
@@ -75,6 +76,8 @@ pub enum Popup {
     Forward(forward::ForwardPrompt),
     /// The progress of removing images or a volume.
     Cleanup(Box<CleanupPopup>),
+    /// The containers and volumes that can be added to a prune.
+    PruneMarks(Box<prune_marks::PruneMarks>),
     /// The service spec editor.
     Editor(Box<Editor>),
     /// The form for an existing or new service.
@@ -111,7 +114,7 @@ impl Popup {
             || matches!(self, Self::Content(_) | Self::Silence(_))
             || matches!(self, Self::Swarm(swarm) if swarm.has_dialog())
             || matches!(self, Self::Form(_) | Self::NewService(_) | Self::NewNetwork(_))
-            || matches!(self, Self::TaskPrompt(_) | Self::Forward(_))
+            || matches!(self, Self::TaskPrompt(_) | Self::Forward(_) | Self::PruneMarks(_))
             || matches!(self, Self::Arguments(form) if form.purpose.is_transfer())
     }
 
@@ -157,6 +160,7 @@ impl Popup {
             Self::Forward(popup) => popup,
             Self::Silence(popup) => popup,
             Self::Cleanup(popup) => &**popup,
+            Self::PruneMarks(popup) => &**popup,
             Self::Editor(popup) => &**popup,
             Self::Files(popup) => &**popup,
             Self::Form(popup) => &**popup,
@@ -188,6 +192,7 @@ impl Popup {
             Self::Forward(popup) => popup,
             Self::Silence(popup) => popup,
             Self::Cleanup(popup) => &mut **popup,
+            Self::PruneMarks(popup) => &mut **popup,
             Self::Editor(popup) => &mut **popup,
             Self::Files(popup) => &mut **popup,
             Self::Form(popup) => &mut **popup,

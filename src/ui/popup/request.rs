@@ -7,10 +7,8 @@ use crossterm::event::KeyEvent;
 use serde_json::Value;
 use skep_action::plan::{
     Approved, ApprovedForward, ApprovedProbes, ApprovedSwarmChange, Change, Document, ForwardPlan,
-    PluginPlan, ShellPlan, SilenceRequest, Suggestion, Target,
-    cleanup::{ApprovedCleanup, PruneOptions},
-    maintenance::MaintenanceRequest,
-    task::VolumeRead,
+    PluginPlan, ShellPlan, SilenceRequest, Suggestion, Target, cleanup::ApprovedCleanup,
+    maintenance::MaintenanceRequest, task::VolumeRead,
 };
 use skep_cluster::{ConfigId, NodeId, ServiceId, Subject, grant::ClusterNo};
 use skep_config::{PluginMode, Theme};
@@ -22,7 +20,7 @@ use crate::{
     popup::{
         Help, Popup,
         form::FormPurpose,
-        review::{OperationReview, Review},
+        review::{OperationReview, PruneRequest, Review},
     },
     state::{effect::Effect, external_edit::EditRequest},
 };
@@ -122,7 +120,9 @@ pub(crate) enum OperatorRequest {
         can_apply: bool,
     },
     PlanMaintenance(MaintenanceRequest),
-    PlanPrune(Vec<NodeId>, PruneOptions),
+    PlanPrune(PruneRequest),
+    /// Lets the user mark containers and volumes, and then shows the plan again.
+    MarkForPrune(PruneRequest),
     PlanSilence(SilenceRequest),
     /// Reads from a volume for the file browser, or shows the plan if that needs a confirmation.
     ReadVolume(VolumeRead),

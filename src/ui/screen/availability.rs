@@ -35,7 +35,7 @@ impl ScreenState<'_> {
             Requirement::Node => matches!(subject(), Some(Subject::Node(_))),
             Requirement::Removable => subject().is_some_and(|subject| match &subject {
                 Subject::Stack(name) => !name.is_empty(),
-                Subject::Volume(_) => true,
+                Subject::Volume(_) | Subject::Container(..) => true,
                 _ => Target::from_subject(&subject).is_some(),
             }),
             Requirement::NodeOrTask => {

@@ -8,7 +8,7 @@ use skep_action::plan::cleanup::{
 use skep_base::text::pluralize;
 use skep_cluster::{
     DataKind, NodeId, Store, Timestamp,
-    hosts::{DiskUsage, NodeDiskUsage, NodeListings, StoredImage, StoredVolume},
+    hosts::{DiskUsage, NodeDiskUsage, NodeListings, StoredContainer, StoredImage, StoredVolume},
 };
 
 /// The interval between reads of a node while its images or volumes are on screen.
@@ -84,6 +84,8 @@ pub(crate) enum DiskMeasurement {
 pub(crate) struct Storage {
     pub images: Listings<StoredImage>,
     pub volumes: Listings<StoredVolume>,
+    /// The containers, as read for the latest plan or measurement.
+    pub containers: NodeListings<StoredContainer>,
     /// The build cache and the logs, as read for the latest prune.
     pub prune_usage: NodeDiskUsage,
     pub disk_measurements: HashMap<NodeId, DiskMeasurement>,

@@ -379,6 +379,7 @@ impl Workspace<'_> {
             | ActionKind::FollowSuggestion
             | ActionKind::PruneLocal
             | ActionKind::PruneBuildCache
+            | ActionKind::PruneData
             | ActionKind::Apply
             | ActionKind::ToggleDiff => {}
         }

@@ -378,7 +378,7 @@ fn removal_tells_the_current_copy_from_a_superseded_one() {
     let warnings = |swarm: &Cluster, host| {
         let volume =
             StoredVolume { name: "data".into(), driver: "local".into(), ..Default::default() };
-        CleanupPlan::remove_volume(ClusterNo(0), &node(host), &volume, &swarm.store())
+        CleanupPlan::remove_volume(ClusterNo(0), &node(host), &volume, &[], &swarm.store())
             .unwrap()
             .warnings
     };

@@ -235,13 +235,13 @@ fn volume_is_removed_only_by_typed_name_and_only_if_unused() {
     let store = Scene::new("app:9").swarm.store();
     let volume =
         StoredVolume { name: "data".into(), driver: "local".into(), ..StoredVolume::default() };
-    let plan = CleanupPlan::remove_volume(ClusterNo(0), &node("n2"), &volume, &store).unwrap();
+    let plan = CleanupPlan::remove_volume(ClusterNo(0), &node("n2"), &volume, &[], &store).unwrap();
     assert_eq!(plan.warnings, [CleanupWarning::DataLoss, CleanupWarning::Mounted("web".into())]);
     let grant = cleanup_grant(ClusterNo(0), false, false).unwrap();
     assert!(plan.clone().approve(&grant, &Confirmation::Yes).is_err());
     assert!(plan.approve(&grant, &Confirmation::Typed("data".into())).is_ok());
     let in_use = StoredVolume { containers: 1, ..volume };
-    assert!(CleanupPlan::remove_volume(ClusterNo(0), &node("n2"), &in_use, &store).is_err());
+    assert!(CleanupPlan::remove_volume(ClusterNo(0), &node("n2"), &in_use, &[], &store).is_err());
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use skep_action::plan::cleanup::RetainedImages;
 use skep_cluster::{
     NodeId, ServiceId,
-    hosts::{DiskScope, DiskUsage, ImageInUse, StoredImage, StoredVolume},
+    hosts::{DiskScope, DiskUsage, ImageInUse, StoredContainer, StoredImage, StoredVolume},
 };
 use skep_engine::{Engine, EngineError};
 use skep_state::SpecHistory;
@@ -39,6 +39,11 @@ pub fn read_volumes(
 ) -> NodeReads<StoredVolume> {
     let read = move |engine: Engine| async move { engine.stored_volumes(with_sizes).await };
     read_each(engines, nodes, read)
+}
+
+/// Starts listing the containers on `nodes`.
+pub fn read_containers(engines: &NodeEngines, nodes: Vec<NodeId>) -> NodeReads<StoredContainer> {
+    read_each(engines, nodes, |engine: Engine| async move { engine.stored_containers().await })
 }
 
 /// Starts measuring the disk usage of `nodes`.

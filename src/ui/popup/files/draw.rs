@@ -12,14 +12,14 @@ use skep_config::Slot;
 
 use super::{
     FileBrowser,
-    levels::{Cursor, Directory, FilePreview},
+    levels::{Directory, FilePreview},
 };
 use crate::{
     actions::{ActionKind, KeyContext},
-    pane::{clear, draw_border, draw_lines},
+    pane::{clear, draw_border, draw_lines, list::draw_list},
     popup::behavior::{key_hints, title},
     state::cluster::Cluster,
-    widget::{cursor, scrollbar, text},
+    widget::text,
 };
 
 /// The columns that the cursor's marker takes.
@@ -195,26 +195,4 @@ fn fit_name(name: &str, width: usize) -> String {
     }
     let start = text::fitting_prefix(name, width / 2);
     format!("{start}{}", text::end(name, width - text::width(start)))
-}
-
-/// Draws a heading and the visible rows of a list. `row` returns the cells of one row.
-fn draw_list(
-    cluster: &Cluster,
-    frame: &mut Frame<'_>,
-    area: Rect,
-    (heading, position): (String, &Cursor),
-    row: impl Fn(usize) -> Vec<Span<'static>>,
-) {
-    let rows = Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area };
-    let visible = position.window(rows.height.into());
-    let mut lines = vec![Line::styled(format!("  {heading}"), cluster.style(Slot::Dim))];
-    for index in visible.clone() {
-        let is_selected = index == position.index;
-        let marker =
-            Span::styled(if is_selected { "› " } else { "  " }, cluster.style(Slot::Focus));
-        let line = Line::from_iter(std::iter::once(marker).chain(row(index)));
-        lines.push(if is_selected { cursor::highlight(line, cluster.theme()) } else { line });
-    }
-    draw_lines(frame, area, lines);
-    scrollbar::draw(frame.buffer_mut(), rows, visible, position.len);
 }

@@ -1,7 +1,5 @@
 //! The state of each level of the file browser.
 
-use std::{cell::Cell, ops::Range};
-
 use skep_action::{
     plan::{task::RemotePath, transfer::Site},
     spec::mask_file,
@@ -10,9 +8,8 @@ use skep_base::text::{filter::Filter, format_bytes};
 use skep_cluster::volumes::{DirectoryListing, FileStart, MAX_PREVIEW_BYTES, VolumeFile};
 
 use crate::{
-    pane::{scroll::Scroll, search::PageSearch},
+    pane::{list::Cursor, scroll::Scroll, search::PageSearch},
     screen::preview::config::{MAX_LINE_CHARS, previewed_text},
-    table::rows::Navigable,
 };
 
 /// One copy of the volume.
@@ -21,44 +18,6 @@ pub(crate) struct CopyRow {
     pub site: Site,
     /// Whether the copy is current or stale, if that is known.
     pub status: &'static str,
-}
-
-/// The position in a list.
-#[derive(Debug)]
-pub(super) struct Cursor {
-    pub index: usize,
-    pub len: usize,
-    first_visible: Cell<usize>,
-    visible_rows: Cell<usize>,
-}
-
-impl Cursor {
-    pub fn new(len: usize) -> Self {
-        Self { index: 0, len, first_visible: Cell::new(0), visible_rows: Cell::new(0) }
-    }
-
-    /// Scrolls as little as possible to show the cursor in `rows`, and returns the visible range.
-    pub fn window(&self, rows: usize) -> Range<usize> {
-        let first =
-            self.first_visible.get().max((self.index + 1).saturating_sub(rows)).min(self.index);
-        self.first_visible.set(first);
-        self.visible_rows.set(rows);
-        first..self.len.min(first + rows)
-    }
-}
-
-impl Navigable for Cursor {
-    fn step(&mut self, delta: isize) {
-        self.index = self.index.saturating_add_signed(delta).min(self.len.saturating_sub(1));
-    }
-
-    fn jump(&mut self, to_top: bool) {
-        self.index = if to_top { 0 } else { self.len.saturating_sub(1) };
-    }
-
-    fn page_size(&self) -> usize {
-        self.visible_rows.get()
-    }
 }
 
 #[derive(Debug)]

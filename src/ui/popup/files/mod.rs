@@ -19,10 +19,10 @@ use skep_session::{
 use tokio::sync::watch;
 
 pub(crate) use self::levels::CopyRow;
-use self::levels::{Cursor, Directory, FilePreview};
+use self::levels::{Directory, FilePreview};
 use crate::{
     actions::{ActionKind, KeyContext},
-    pane::search::PageSearch,
+    pane::{list::Cursor, search::PageSearch},
     popup::{
         Help, LinePrompt, Popup,
         behavior::{Placement, PopupBehavior, Reaction, redraw},

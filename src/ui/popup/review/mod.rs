@@ -3,6 +3,7 @@
 
 mod operation;
 mod prune;
+mod removal;
 mod simple;
 
 use std::fmt::Debug;
@@ -14,8 +15,9 @@ use crate::{actions::ActionKind, popup::behavior::Reaction, state::cluster::Clus
 
 pub(crate) use self::{
     operation::OperationReview,
-    prune::PruneReview,
-    simple::{CleanupReview, ConfirmedTask, PluginReview, ProbeReview, TaskReview},
+    prune::{PruneRequest, PruneReview},
+    removal::CleanupReview,
+    simple::{ConfirmedTask, PluginReview, ProbeReview, TaskReview},
 };
 
 /// The fixes that a plan may offer, each with its action and its label.

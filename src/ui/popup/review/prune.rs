@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use skep_action::plan::{
     Confirmation, PlanOutline,
-    cleanup::{CleanupPlan, MissingSpecs, PruneOptions},
+    cleanup::{Candidate, CleanupPlan, MissingSpecs, PruneOptions},
 };
 use skep_base::text::format_duration_exact;
 use skep_cluster::NodeId;
@@ -22,29 +22,34 @@ use crate::{
 /// The values of `older_than` that the user can cycle through, in hours.
 const AGES: [u64; 5] = [7 * 24, 24, 1, 0, 30 * 24];
 
+/// What the user has chosen for a prune.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PruneRequest {
+    pub nodes: Vec<NodeId>,
+    pub options: PruneOptions,
+    pub marked: Vec<Candidate>,
+}
+
 #[derive(Debug)]
 pub(crate) struct PruneReview {
-    nodes: Vec<NodeId>,
-    options: PruneOptions,
+    request: PruneRequest,
     cleanup: CleanupReview,
 }
 
 impl PruneReview {
-    /// Plans a prune of `nodes` from what has been read from them.
+    /// Plans a prune from what has been read from its nodes.
     ///
     /// # Errors
     /// Fails if some specs are unknown.
-    pub fn new(
-        cluster: &Cluster,
-        nodes: Vec<NodeId>,
-        options: PruneOptions,
-    ) -> Result<Self, MissingSpecs> {
+    pub fn new(cluster: &Cluster, request: PruneRequest) -> Result<Self, MissingSpecs> {
+        let PruneRequest { nodes, options, marked } = &request;
         let store = cluster.model.live();
         let storage = &cluster.model.storage;
-        let rules = storage.prune_rules(store, options, cluster.manager_now());
-        let plan = CleanupPlan::prune(cluster.no, &nodes, &storage.images.by_node, &rules, store)?
-            .with_disk_usage(&nodes, &storage.prune_usage, &rules, store);
-        Ok(Self { nodes, options, cleanup: CleanupReview { plan, alternatives: Vec::new() } })
+        let rules = storage.prune_rules(store, *options, cluster.manager_now());
+        let plan = CleanupPlan::prune(cluster.no, nodes, &storage.images.by_node, &rules, store)?
+            .with_disk_usage(nodes, &storage.prune_usage, &rules, store)
+            .with_marked(marked);
+        Ok(Self { request, cleanup: CleanupReview { plan, alternatives: Vec::new() } })
     }
 }
 
@@ -65,8 +70,9 @@ impl Review for PruneReview {
 
     fn keys(&self, _: &Cluster) -> Vec<(ActionKind, String)> {
         let state = |is_on: bool| if is_on { "on" } else { "off" };
-        let PruneOptions { older_than, include_local, build_cache } = self.options;
+        let PruneOptions { older_than, include_local, build_cache } = self.request.options;
         vec![
+            (ActionKind::PruneData, "add containers, volumes".to_owned()),
             (
                 ActionKind::ToggleCanary,
                 format!("older than: {}", format_duration_exact(older_than)),
@@ -77,20 +83,25 @@ impl Review for PruneReview {
     }
 
     fn act(&mut self, action: ActionKind, cluster: &Cluster) -> Option<Response> {
-        let nodes = self.nodes.clone();
-        let mut options = self.options;
+        let mut request = self.request.clone();
+        let options = &mut request.options;
         match action {
+            ActionKind::PruneData => {
+                return Some(Response::React(Reaction::close_and(OperatorRequest::MarkForPrune(
+                    request,
+                ))));
+            }
             ActionKind::ToggleCanary => options.older_than = next_age(options.older_than),
             ActionKind::PruneLocal => options.include_local ^= true,
             ActionKind::PruneBuildCache => options.build_cache ^= true,
             _ => return None,
         }
-        if options.build_cache && !self.options.build_cache {
+        if options.build_cache && !self.request.options.build_cache {
             // The build cache of old engines has not been measured yet.
-            let read = Reaction::close_and(OperatorRequest::PlanPrune(nodes, options));
+            let read = Reaction::close_and(OperatorRequest::PlanPrune(request));
             return Some(Response::React(read));
         }
-        Some(match Self::new(cluster, nodes, options) {
+        Some(match Self::new(cluster, request) {
             Ok(review) => {
                 *self = review;
                 Response::Replanned(None)

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use skep_action::plan::{
     ApprovedForward, Confirmation, ForwardPlan, PlanOutline, PluginPlan, PluginRefusal, ProbePlan,
     Severity, ShellPlan, TokenRotation, Verdict,
-    cleanup::CleanupPlan,
     task::{ApprovedTaskPlan, TaskOperation, TaskPlan, TaskRequest},
 };
 use skep_cluster::{Subject, hosts::NodeQuery};
@@ -174,37 +173,6 @@ impl Review for TaskReview {
         let store = cluster.model.live();
         let describe = |(node, reason)| format!("Can't reach {}: {reason}", store.hostname(node));
         self.unreachable = store.node_facts().unreachable.iter().map(describe).collect();
-    }
-}
-
-/// Alternative cleanup plans, such as one for each node that has a volume. The first is shown.
-#[derive(Debug)]
-pub(crate) struct CleanupReview {
-    pub plan: CleanupPlan,
-    pub alternatives: Vec<CleanupPlan>,
-}
-
-impl Review for CleanupReview {
-    fn outline(&self, _: &Cluster) -> PlanOutline {
-        self.plan.outline()
-    }
-
-    fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
-        let grant = required(cluster.settings.cleanup.as_ref())?;
-        let approved = self.plan.clone().approve(grant, confirmation)?;
-        close_and(OperatorRequest::StartCleanup(approved))
-    }
-
-    fn keys(&self, _: &Cluster) -> Vec<(ActionKind, String)> {
-        let label = format!("next of {} nodes", self.alternatives.len() + 1);
-        Vec::from_iter(self.alternatives.first().map(|_| (ActionKind::ToggleCanary, label)))
-    }
-
-    fn act(&mut self, action: ActionKind, _: &Cluster) -> Option<Response> {
-        let next = self.alternatives.first_mut().filter(|_| action == ActionKind::ToggleCanary)?;
-        std::mem::swap(&mut self.plan, next);
-        self.alternatives.rotate_left(1);
-        Some(Response::Replanned(None))
     }
 }
 

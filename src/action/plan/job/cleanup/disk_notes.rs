@@ -29,12 +29,18 @@ impl DiskNotes {
             let hosts = name_list(self.unmeasured.iter().map(String::as_str));
             outline.not_checked = Some(format!("Not checked: the container logs on {hosts}."));
         }
+    }
+
+    /// Lists the build cache that stays.
+    pub(super) fn kept_lines(&self) -> Vec<OutlineLine> {
+        let mut lines = Vec::new();
         if !self.kept_cache.is_empty() {
             let kind = if self.is_cache_pruned { "recent build cache" } else { "build cache" };
-            outline.details.push(OutlineLine::Heading(format!("Keep: {kind}")));
+            lines.push(OutlineLine::Heading(format!("Keep: {kind}")));
         }
         for (host, size) in &self.kept_cache {
-            outline.details.push(OutlineLine::Kept(format!("{} on {host}", format_bytes(*size))));
+            lines.push(OutlineLine::Kept(format!("{} on {host}", format_bytes(*size))));
         }
+        lines
     }
 }

@@ -4,37 +4,45 @@ use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use skep_base::{
     sort::SharedSort,
-    text::{format_bytes, name_list, pluralize, shell_quote},
+    text::{pluralize, shell_quote},
 };
 use skep_cluster::{
     NodeId, Store,
     grant::{CleanupGrant, ClusterNo},
-    hosts::{CacheRecord, NodeDiskUsage, NodeListings, StoredImage, StoredVolume, sum_bytes},
-    volumes::{Staleness, VolumeUse},
+    hosts::{
+        CacheRecord, NodeDiskUsage, NodeListings, StoredContainer, StoredImage, StoredVolume,
+        sum_bytes,
+    },
 };
 
 use super::{
     disk_notes::DiskNotes,
     keep::{KeepReason, KeepRules, MissingSpecs},
 };
-use crate::plan::{
-    review::{ApprovalError, ConfirmMode, Confirmation, OutlineLine, PlanOutline},
-    risk::Severity,
-};
-
-/// A plan with more removals lists them only in its details.
-const MAX_LISTED_REMOVALS: usize = 8;
+use crate::plan::review::{ApprovalError, ConfirmMode, Confirmation};
 
 /// An object that takes up space on a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoredObject {
     Image(StoredImage),
     Volume(StoredVolume),
+    Container(StoredContainer),
     /// The build cache records that have not been used for some time, and their size in bytes.
     BuildCache {
         unused_for: Duration,
         size: u64,
     },
+}
+
+impl StoredObject {
+    pub fn noun(&self) -> &'static str {
+        match self {
+            Self::Image(_) => "image",
+            Self::Volume(_) => "volume",
+            Self::Container(_) => "container",
+            Self::BuildCache { .. } => "build cache",
+        }
+    }
 }
 
 /// The removal of one object from one node.
@@ -52,6 +60,7 @@ impl Removal {
         match &self.object {
             StoredObject::Image(image) => image.label(),
             StoredObject::Volume(volume) => volume.name.to_string(),
+            StoredObject::Container(container) => container.name.to_string(),
             StoredObject::BuildCache { .. } => "build cache".into(),
         }
     }
@@ -61,6 +70,7 @@ impl Removal {
         match &self.object {
             StoredObject::Image(image) => Some(image.unique_size()),
             StoredObject::Volume(volume) => volume.size,
+            StoredObject::Container(container) => container.size,
             StoredObject::BuildCache { size, .. } => Some(*size),
         }
     }
@@ -78,6 +88,9 @@ impl Removal {
                     seconds => format!("{seconds}s"),
                 };
                 format!("docker builder prune --all --filter until={until}")
+            }
+            StoredObject::Container(container) => {
+                format!("docker rm {}", shell_quote(&container.name))
             }
             StoredObject::Volume(volume) => {
                 let containers = volume
@@ -128,6 +141,10 @@ pub enum CleanupWarning {
     LocalImages(usize),
     #[error("The volume's data is deleted and can't be restored.")]
     DataLoss,
+    #[error("The data in {0} volumes is deleted and can't be restored.")]
+    DataLossInSeveral(usize),
+    #[error("The files that {0} wrote outside of volumes are deleted, and so is the log.")]
+    WritableLayerLoss(String),
     #[error("The driver {0} may delete the data for all nodes.")]
     SharedDriver(Arc<str>),
     #[error("The volume is mounted by {0}. New tasks on this node start with an empty volume.")]
@@ -140,22 +157,10 @@ pub enum CleanupWarning {
     LeftBehind,
 }
 
-/// The reason why a volume can't be removed from a node.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{volume} is in use on {host} by {}. Stopped containers count too, until they are removed",
-    pluralize(*.containers, "container", "containers")
-)]
-pub struct VolumeInUse {
-    pub volume: Arc<str>,
-    pub host: String,
-    pub containers: usize,
-}
-
 /// An outline of removals from one or more nodes, awaiting confirmation.
 #[derive(Clone, Debug)]
 pub struct CleanupPlan {
-    cluster: ClusterNo,
+    pub(super) cluster: ClusterNo,
     /// A short description, such as `prune images`.
     pub title: String,
     /// The removals, grouped by node.
@@ -166,6 +171,9 @@ pub struct CleanupPlan {
     pub warnings: Vec<CleanupWarning>,
     pub notes: DiskNotes,
     pub confirm: ConfirmMode,
+    /// True if the plan removes a volume together with stopped containers, and the user has only
+    /// asked for the volume.
+    pub is_blocked_by_containers: bool,
 }
 
 /// A cleanup plan that the user has confirmed. Only [`CleanupPlan::approve`] can create one.
@@ -245,6 +253,7 @@ impl CleanupPlan {
             warnings: Vec::new(),
             notes: DiskNotes::default(),
             confirm: ConfirmMode::Yes,
+            is_blocked_by_containers: false,
         };
         plan.warn_about_local_images();
         Ok(plan)
@@ -317,93 +326,6 @@ impl CleanupPlan {
         };
     }
 
-    /// Plans the removal of one volume from one node. The user must type the volume's name.
-    ///
-    /// # Errors
-    /// Fails if a container on the node mounts the volume, except for the exited tasks of services
-    /// that use another copy.
-    pub fn remove_volume(
-        cluster: ClusterNo,
-        node: &NodeId,
-        volume: &StoredVolume,
-        store: &Store,
-    ) -> Result<Self, VolumeInUse> {
-        let host = store.node_label(node);
-        let usage = VolumeUse::new(&volume.name, store);
-        // A service that is between two tasks still needs its copy.
-        let removable = if usage.users_on(node).is_empty() { volume.exited_tasks.len() } else { 0 };
-        if volume.containers > removable {
-            let (volume, containers) = (volume.name.clone(), volume.containers);
-            return Err(VolumeInUse { volume, host, containers });
-        }
-        let mut warnings = vec![CleanupWarning::DataLoss];
-        if &*volume.driver != "local" {
-            warnings.push(CleanupWarning::SharedDriver(volume.driver.clone()));
-        }
-        let staleness = usage.staleness(node);
-        let superseded = store
-            .stale_copies()
-            .filter(|copy| *copy.volume == *volume.name && copy.staleness == Staleness::Superseded);
-        let superseded: Vec<String> = superseded.map(|copy| store.node_label(&copy.node)).collect();
-        if usage.is_left_behind(node) {
-            warnings.push(CleanupWarning::LeftBehind);
-        } else if staleness.is_none() && !superseded.is_empty() && !superseded.contains(&host) {
-            warnings.push(CleanupWarning::CurrentCopy(name_list(
-                superseded.iter().map(String::as_str),
-            )));
-        } else if staleness.is_none() && usage.is_current(node) {
-            warnings.push(CleanupWarning::LastUsed);
-        }
-        // No plan lets a task start on a copy that is recorded as stale.
-        let is_blocked = staleness.is_some_and(|staleness| staleness != Staleness::Unused);
-        if let Some(mounted) = store.relations().volume(&volume.name).filter(|_| !is_blocked) {
-            let services = mounted.services.iter().filter_map(|id| store.service(id));
-            warnings.push(CleanupWarning::Mounted(name_list(services.map(|s| &*s.name))));
-        }
-        let object = StoredObject::Volume(volume.clone());
-        Ok(Self {
-            cluster,
-            title: match staleness.map(Staleness::as_str) {
-                Some(staleness) => format!("remove {staleness} volume {} from {host}", volume.name),
-                None => format!("remove volume {} from {host}", volume.name),
-            },
-            removals: vec![Removal { node: node.clone(), host, object }],
-            kept: Vec::new(),
-            skipped: Vec::new(),
-            warnings,
-            notes: DiskNotes::default(),
-            confirm: ConfirmMode::Type(volume.name.to_string()),
-        })
-    }
-
-    pub fn outline(&self) -> PlanOutline {
-        let dangers = self.warnings.iter().map(|warning| (Severity::Danger, warning.to_string()));
-        let skipped = self.skipped.iter().map(|node| (Severity::Caution, node.to_string()));
-        let mut outline = PlanOutline {
-            warnings: dangers.chain(skipped).collect(),
-            commands: self.commands(),
-            confirm: (!self.removals.is_empty()).then(|| self.confirm.clone()),
-            confirm_name: Some(count_objects(&self.removals)),
-            verb: "remove",
-            ..PlanOutline::new(&self.title, &self.summary())
-        };
-        (outline.changes, outline.details) = match self.removals.len() {
-            0 => (self.kept_lines(), Vec::new()),
-            1..=MAX_LISTED_REMOVALS => (self.removal_lines(), self.kept_lines()),
-            _ => {
-                let node_line = |removals: &[Removal]| {
-                    let count = count_objects(removals);
-                    let size = size_suffix(total_size(removals));
-                    OutlineLine::Removed(format!("{}: {count}{size}", removals[0].host))
-                };
-                let lines = self.removals_by_node().map(node_line).collect();
-                (lines, [self.removal_lines(), self.kept_lines()].concat())
-            }
-        };
-        self.notes.add_to(&mut outline);
-        outline
-    }
-
     /// Returns the removals of each node.
     pub fn removals_by_node(&self) -> impl Iterator<Item = &[Removal]> {
         self.removals.chunk_by(|a, b| a.node == b.node)
@@ -412,78 +334,6 @@ impl CleanupPlan {
     /// Estimates the number of bytes that the plan frees.
     pub fn reclaimable(&self) -> Option<u64> {
         total_size(&self.removals)
-    }
-
-    /// Describes the plan's effect in one sentence.
-    pub fn summary(&self) -> String {
-        if self.removals.is_empty() {
-            return "Nothing to remove.".into();
-        }
-        let nodes = pluralize(self.removals_by_node().count(), "node", "nodes");
-        let freed =
-            self.reclaimable().map(|bytes| format!(" and frees about {}", format_bytes(bytes)));
-        let objects = count_objects(&self.removals);
-        format!("Removes {objects} from {nodes}{}.", freed.unwrap_or_default())
-    }
-
-    /// Lists what the plan removes. The text is not sanitized.
-    fn removal_lines(&self) -> Vec<OutlineLine> {
-        let mut lines = Vec::new();
-        for removals in self.removals_by_node() {
-            let host = &removals[0].host;
-            let size = size_suffix(total_size(removals));
-            lines.push(OutlineLine::Heading(format!("Remove from {host}{size}")));
-            for removal in removals {
-                let mut names = vec![removal.name()];
-                if let StoredObject::Image(image) = &removal.object {
-                    names.extend(image.tags.iter().skip(1).map(ToString::to_string));
-                }
-                let size = size_suffix(removal.size());
-                lines.push(OutlineLine::Removed(format!("{}{size}", names.join(", "))));
-                if let StoredObject::Volume(volume) = &removal.object
-                    && !volume.exited_tasks.is_empty()
-                {
-                    let count = volume.exited_tasks.len();
-                    lines.push(OutlineLine::Removed(pluralize(
-                        count,
-                        "exited task container",
-                        "exited task containers",
-                    )));
-                }
-            }
-        }
-        lines
-    }
-
-    /// Lists the images that stay, by reason.
-    fn kept_lines(&self) -> Vec<OutlineLine> {
-        let mut lines = Vec::new();
-        for images in self.kept.chunk_by(|a, b| a.reason == b.reason) {
-            lines.push(OutlineLine::Heading(format!("Keep: {}", images[0].reason.label())));
-            for image in images {
-                let hosts = name_list(image.hosts.iter().map(String::as_str));
-                let mut text = format!("{} on {hosts}", image.name);
-                if !image.services.is_empty() {
-                    let services = name_list(image.services.iter().map(|name| &**name));
-                    text += &format!(" (for {services})");
-                }
-                lines.push(OutlineLine::Kept(text));
-            }
-        }
-        lines
-    }
-
-    /// Returns the equivalent commands to run on the nodes.
-    fn commands(&self) -> Vec<String> {
-        if let [removal] = self.removals.as_slice() {
-            return vec![format!("{}  # on {}", removal.command(), removal.host)];
-        }
-        let image = self.removals.iter().find(|r| matches!(r.object, StoredObject::Image(_)));
-        let cache =
-            self.removals.iter().find(|r| matches!(r.object, StoredObject::BuildCache { .. }));
-        let image = image.map(|_| "docker image rm ID  # for each image, on its node".to_owned());
-        let cache = cache.map(|removal| format!("{}  # on each node", removal.command()));
-        image.into_iter().chain(cache).collect()
     }
 
     /// Approves the plan for execution.
@@ -503,27 +353,22 @@ impl CleanupPlan {
         if self.removals.is_empty() {
             return Err(ApprovalError::NotConfirmed);
         }
+        if self.is_blocked_by_containers {
+            return Err(ApprovalError::NotApplicable);
+        }
         Ok(ApprovedCleanup { plan: self, grant: grant.clone() })
     }
 }
 
-fn size_suffix(size: Option<u64>) -> String {
-    size.map_or_else(String::new, |bytes| format!(" ({})", format_bytes(bytes)))
-}
-
 /// Formats the number of removals, such as `3 images`.
 pub(super) fn count_objects(removals: &[Removal]) -> String {
-    let mut nouns = Vec::from_iter(removals.iter().map(|removal| match removal.object {
-        StoredObject::Image(_) => "image",
-        StoredObject::Volume(_) => "volume",
-        StoredObject::BuildCache { .. } => "build cache",
-    }));
+    let mut nouns = Vec::from_iter(removals.iter().map(|removal| removal.object.noun()));
     nouns.dedup();
     let noun = if let [noun] = nouns[..] { noun } else { "item" };
     pluralize(removals.len(), noun, &format!("{noun}s"))
 }
 
 /// Returns the bytes that `removals` free, or `None` if any size is unknown.
-fn total_size(removals: &[Removal]) -> Option<u64> {
-    removals.iter().try_fold(0_u64, |sum, removal| Some(sum.saturating_add(removal.size()?)))
+pub(super) fn total_size<'r>(removals: impl IntoIterator<Item = &'r Removal>) -> Option<u64> {
+    removals.into_iter().try_fold(0_u64, |sum, removal| Some(sum.saturating_add(removal.size()?)))
 }

@@ -1,0 +1,274 @@
+//! Plans the removal of volumes and stopped containers. Either can hold the only copy of data, so
+//! the user names or marks each of them, and confirms by typing.
+
+use std::{cmp::Reverse, sync::Arc};
+
+use skep_base::{
+    sort::SharedSort,
+    text::{name_list, pluralize},
+};
+use skep_cluster::{
+    NodeId, Store,
+    grant::ClusterNo,
+    hosts::{ContainerManager, NodeListings, StoredContainer, StoredVolume},
+    volumes::{Staleness, VolumeUse},
+};
+
+use super::{
+    disk_notes::DiskNotes,
+    removals::{CleanupPlan, CleanupWarning, Removal, StoredObject, count_objects},
+};
+use crate::plan::review::ConfirmMode;
+
+/// The reason why a volume or a container can't be removed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RemovalRefusal {
+    #[error("{volume} is in use on {host} by {users}")]
+    VolumeInUse { volume: Arc<str>, host: String, users: String },
+    #[error("{0} is running. Only a stopped container can be removed")]
+    Running(Arc<str>),
+    #[error("{0} belongs to a task. Swarm removes it when the task leaves the history")]
+    OwnedBySwarm(Arc<str>),
+    #[error("{0} is a helper of skep. The next read of a volume on its node removes a leftover")]
+    Helper(Arc<str>),
+}
+
+/// A stopped container or an unused volume that the user may add to a prune.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Candidate {
+    pub removal: Removal,
+    /// The stopped containers that mount the volume, and must be removed first.
+    pub blockers: Vec<Removal>,
+}
+
+impl Candidate {
+    /// Lists the candidates on `nodes`, the largest first. A volume that a service mounts is never
+    /// among them, because only its own plan says which copy has the data.
+    pub fn list(
+        nodes: &[NodeId],
+        volumes: &NodeListings<StoredVolume>,
+        containers: &NodeListings<StoredContainer>,
+        store: &Store,
+    ) -> Vec<Self> {
+        let mut candidates = Vec::new();
+        for node in nodes {
+            let (Some(Ok(volumes)), Some(Ok(containers))) =
+                (volumes.get(node), containers.get(node))
+            else {
+                continue;
+            };
+            for container in containers.iter().filter(|container| container.is_removable()) {
+                let removal = removal(node, StoredObject::Container(container.clone()), store);
+                candidates.push(Self { removal, blockers: Vec::new() });
+            }
+            for volume in volumes.iter().filter(|volume| is_unused_and_local(volume, store)) {
+                if let Ok(blockers) = blockers(node, volume, containers, store) {
+                    let removal = removal(node, StoredObject::Volume(volume.clone()), store);
+                    candidates.push(Self { removal, blockers });
+                }
+            }
+        }
+        candidates.shared_sort_by_key(|candidate| Reverse(candidate.removal.size()));
+        candidates
+    }
+}
+
+fn is_unused_and_local(volume: &StoredVolume, store: &Store) -> bool {
+    let is_local = &*volume.driver == "local" && volume.filesystem.is_empty();
+    is_local && store.relations().volume(&volume.name).is_none()
+}
+
+fn removal(node: &NodeId, object: StoredObject, store: &Store) -> Removal {
+    Removal { node: node.clone(), host: store.node_label(node), object }
+}
+
+/// Returns the removals of the stopped containers that mount `volume`.
+///
+/// # Errors
+/// Fails if any other container mounts it, except for the exited tasks of services that use another
+/// copy.
+fn blockers(
+    node: &NodeId,
+    volume: &StoredVolume,
+    containers: &[StoredContainer],
+    store: &Store,
+) -> Result<Vec<Removal>, RemovalRefusal> {
+    let users = containers.iter().filter(|container| container.volumes.contains(&volume.name));
+    let (stopped, others): (Vec<&StoredContainer>, Vec<_>) = users.partition(|c| c.is_removable());
+    // A service that is between two tasks still needs its copy.
+    let services = VolumeUse::new(&volume.name, store).users_on(node);
+    let exited_tasks = if services.is_empty() { volume.exited_tasks.len() } else { 0 };
+    if volume.containers <= exited_tasks + stopped.len() {
+        let remove = |container: &StoredContainer| {
+            removal(node, StoredObject::Container(container.clone()), store)
+        };
+        return Ok(stopped.into_iter().map(remove).collect());
+    }
+
+    let others = others
+        .iter()
+        .filter(|c| c.manager != ContainerManager::Swarm || services.is_empty() && !c.is_stopped);
+    let names = services.iter().map(|service| &*service.name).chain(others.map(|c| &*c.name));
+    let mut users = name_list(names);
+    if users.is_empty() {
+        users = pluralize(volume.containers, "container", "containers");
+    }
+    Err(RemovalRefusal::VolumeInUse {
+        volume: volume.name.clone(),
+        host: store.node_label(node),
+        users,
+    })
+}
+
+impl CleanupPlan {
+    /// Plans the removal of one volume from one node, whose containers are `containers`. If stopped
+    /// containers mount the volume, the plan is blocked until the user agrees to remove them too.
+    ///
+    /// # Errors
+    /// Fails if the volume is in use.
+    pub fn remove_volume(
+        cluster: ClusterNo,
+        node: &NodeId,
+        volume: &StoredVolume,
+        containers: &[StoredContainer],
+        store: &Store,
+    ) -> Result<Self, RemovalRefusal> {
+        let mut removals = blockers(node, volume, containers, store)?;
+        let is_blocked_by_containers = !removals.is_empty();
+        removals.push(removal(node, StoredObject::Volume(volume.clone()), store));
+
+        let host = store.node_label(node);
+        let title = match VolumeUse::new(&volume.name, store).staleness(node).map(Staleness::as_str)
+        {
+            Some(staleness) => format!("remove {staleness} volume {} from {host}", volume.name),
+            None => format!("remove volume {} from {host}", volume.name),
+        };
+        let mut plan = Self::named(cluster, title, removals, &volume.name);
+        plan.warnings.extend(copy_warnings(node, volume, store));
+        Ok(Self { is_blocked_by_containers, ..plan })
+    }
+
+    /// Plans the removal of one container. Its volumes stay.
+    ///
+    /// # Errors
+    /// Fails unless the container is stopped, and neither Swarm's nor skep's.
+    pub fn remove_container(
+        cluster: ClusterNo,
+        node: &NodeId,
+        container: &StoredContainer,
+        store: &Store,
+    ) -> Result<Self, RemovalRefusal> {
+        let name = container.name.clone();
+        match container.manager {
+            ContainerManager::Swarm => return Err(RemovalRefusal::OwnedBySwarm(name)),
+            ContainerManager::Skep => return Err(RemovalRefusal::Helper(name)),
+            ContainerManager::User if !container.is_stopped => {
+                return Err(RemovalRefusal::Running(name));
+            }
+            ContainerManager::User => {}
+        }
+
+        let removal = removal(node, StoredObject::Container(container.clone()), store);
+        let title = format!("remove container {name} from {}", removal.host);
+        Ok(Self::named(cluster, title, vec![removal], &name))
+    }
+
+    /// Returns a plan that the user confirms by typing `name`.
+    fn named(cluster: ClusterNo, title: String, removals: Vec<Removal>, name: &str) -> Self {
+        Self {
+            cluster,
+            title,
+            warnings: loss_warnings(&removals),
+            removals,
+            kept: Vec::new(),
+            skipped: Vec::new(),
+            notes: DiskNotes::default(),
+            confirm: ConfirmMode::Type(name.to_owned()),
+            is_blocked_by_containers: false,
+        }
+    }
+
+    /// Adds the containers and volumes that the user has marked to a prune.
+    #[must_use]
+    pub fn with_marked(mut self, marked: &[Candidate]) -> Self {
+        let count = self.removals.len();
+        for candidate in marked {
+            let is_skipped =
+                self.skipped.iter().any(|skipped| skipped.node == candidate.removal.node);
+            for removal in candidate.blockers.iter().chain([&candidate.removal]) {
+                if !is_skipped && !self.removals.contains(removal) {
+                    self.removals.push(removal.clone());
+                }
+            }
+        }
+        if self.removals.len() == count {
+            return self;
+        }
+
+        // The sort is stable, so a container still precedes the volumes that it mounts.
+        self.removals.shared_sort_by(|a, b| (&a.host, &a.node).cmp(&(&b.host, &b.node)));
+        self.title = "prune".into();
+        self.warnings.splice(..0, loss_warnings(&self.removals));
+        self.confirm = ConfirmMode::Type(count_objects(&self.removals));
+        self
+    }
+}
+
+/// Warns about the data in the volumes and the containers among `removals`.
+fn loss_warnings(removals: &[Removal]) -> Vec<CleanupWarning> {
+    let mut volumes = 0;
+    let mut containers = Vec::new();
+    for removal in removals {
+        match &removal.object {
+            StoredObject::Volume(_) => volumes += 1,
+            StoredObject::Container(container) => containers.push(&*container.name),
+            StoredObject::Image(_) | StoredObject::BuildCache { .. } => {}
+        }
+    }
+
+    let mut warnings = Vec::new();
+    match volumes {
+        0 => {}
+        1 => warnings.push(CleanupWarning::DataLoss),
+        count => warnings.push(CleanupWarning::DataLossInSeveral(count)),
+    }
+    match containers[..] {
+        [] => {}
+        [name] => warnings.push(CleanupWarning::WritableLayerLoss(name.to_owned())),
+        _ => warnings
+            .push(CleanupWarning::WritableLayerLoss(format!("{} containers", containers.len()))),
+    }
+    warnings
+}
+
+/// Warns about what the copy of `volume` on `node` means to the services and to other nodes.
+fn copy_warnings(node: &NodeId, volume: &StoredVolume, store: &Store) -> Vec<CleanupWarning> {
+    let usage = VolumeUse::new(&volume.name, store);
+    let mut warnings = Vec::new();
+    if &*volume.driver != "local" {
+        warnings.push(CleanupWarning::SharedDriver(volume.driver.clone()));
+    }
+    let staleness = usage.staleness(node);
+    let superseded = store
+        .stale_copies()
+        .filter(|copy| *copy.volume == *volume.name && copy.staleness == Staleness::Superseded);
+    let superseded: Vec<String> = superseded.map(|copy| store.node_label(&copy.node)).collect();
+    if usage.is_left_behind(node) {
+        warnings.push(CleanupWarning::LeftBehind);
+    } else if staleness.is_none()
+        && !superseded.is_empty()
+        && !superseded.contains(&store.node_label(node))
+    {
+        warnings
+            .push(CleanupWarning::CurrentCopy(name_list(superseded.iter().map(String::as_str))));
+    } else if staleness.is_none() && usage.is_current(node) {
+        warnings.push(CleanupWarning::LastUsed);
+    }
+    // No plan lets a task start on a copy that is recorded as stale.
+    let is_blocked = staleness.is_some_and(|staleness| staleness != Staleness::Unused);
+    if let Some(mounted) = store.relations().volume(&volume.name).filter(|_| !is_blocked) {
+        let services = mounted.services.iter().filter_map(|id| store.service(id));
+        warnings.push(CleanupWarning::Mounted(name_list(services.map(|s| &*s.name))));
+    }
+    warnings
+}
