@@ -243,6 +243,13 @@ pub(super) fn prune_build_cache(sim: &mut Sim, node: &str, query: &Query) -> Api
     Ok(ok(&json!({ "CachesDeleted": deleted, "SpaceReclaimed": reclaimed })))
 }
 
+/// Returns the bytes in the images, volumes, writable layers and build cache of `node`.
+pub(super) fn stored_bytes(sim: &Sim, node: &str) -> u64 {
+    let cache = build_cache(sim, node).into_iter().map(|(id, _)| id.to_owned());
+    let names = images(sim, node).into_keys().chain(volumes(sim, node)).chain(cache);
+    names.map(|name| size_of_object(&name)).sum::<u64>() + containers::writable_bytes(sim, node)
+}
+
 /// Handles `GET /system/df`.
 pub(super) fn disk_usage(sim: &Sim, node: &str) -> ApiResult {
     let used = containers::used_volumes(sim, node);

@@ -75,6 +75,7 @@ pub(super) fn info(shared: &Shared) -> Value {
         "DockerRootDir": "/var/lib/docker",
         "OSType": "linux",
         "Architecture": "x86_64",
+        "Labels": ["skep.embedded=true"],
         "NCPU": 4,
         "MemTotal": 8_i64 << 30,
         "Swarm": {

@@ -168,7 +168,7 @@ async fn df_measures_the_build_cache_that_a_prune_frees() {
         let (code, json) = run_json(&demo, &["df", "--node", "mgr-1"]).await;
         let node = &json["nodes"][0];
         assert!(code == 0 && node["images_bytes"].as_u64() > Some(0), "{json:#}");
-        assert!(node["logs_bytes"].is_null() && node["error"].is_string(), "{json:#}");
+        assert!(node["logs_bytes"].as_u64() > Some(0) && node["error"].is_null(), "{json:#}");
         node["build_cache_bytes"].as_u64().unwrap()
     };
     let before = cache().await;

@@ -25,6 +25,8 @@ pub struct Machine {
     pub memory: Option<u64>,
     /// Memory available to new processes, in bytes.
     pub available_memory: Option<u64>,
+    /// The CPU time since the host booted. Two readings give the share that is in use.
+    pub cpu_time: Option<CpuTime>,
     /// Load averages over the last 1, 5 and 15 minutes.
     pub load: Option<[f64; 3]>,
     /// Time since the host booted.
@@ -50,6 +52,23 @@ pub struct Pressures {
     pub io: Option<f64>,
 }
 
+/// The time that all of a host's CPUs have spent, in clock ticks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CpuTime {
+    pub busy: u64,
+    pub total: u64,
+}
+
+impl CpuTime {
+    /// Returns the share of the time since `earlier` in which the CPUs were busy, from 0 to 1.
+    /// Returns `None` if no time has passed, or if the host has restarted.
+    pub fn share_since(self, earlier: Self) -> Option<f64> {
+        let total = self.total.checked_sub(earlier.total).filter(|total| *total > 0)?;
+        let busy = self.busy.checked_sub(earlier.busy)?;
+        Some(busy.min(total) as f64 / total as f64)
+    }
+}
+
 /// The size and free space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Disk {
@@ -67,6 +86,10 @@ pub struct Inodes {
 }
 
 impl Disk {
+    pub fn used(self) -> u64 {
+        self.total.saturating_sub(self.free)
+    }
+
     /// Returns true if writes are likely to fail. The free space may never reach 0, because a
     /// database frees a little after each failed write.
     pub fn is_full(self) -> bool {
@@ -89,6 +112,22 @@ impl Inodes {
 }
 
 impl Machine {
+    /// Returns the bytes of memory that are not available to new processes.
+    pub fn used_memory(&self) -> Option<u64> {
+        Some(self.memory?.saturating_sub(self.available_memory?))
+    }
+
+    /// Returns the share of the memory that is in use, from 0 to 1.
+    pub fn memory_share(&self) -> Option<f64> {
+        share(self.used_memory()?, self.memory?)
+    }
+
+    /// Returns the share of the fullest disk that is in use, from 0 to 1.
+    pub fn disk_share(&self) -> Option<f64> {
+        let disk = self.fullest_disk()?;
+        share(disk.used(), disk.total)
+    }
+
     /// Returns the disks with Docker's and with containerd's root directory.
     pub fn disks(&self) -> [Option<Disk>; 2] {
         [self.disk, self.containerd_disk]
@@ -105,4 +144,8 @@ impl Machine {
     pub fn versions(&self) -> [Option<&str>; 5] {
         [&self.engine, &self.kernel, &self.os, &self.storage, &self.cgroup].map(Option::as_deref)
     }
+}
+
+fn share(used: u64, total: u64) -> Option<f64> {
+    (total > 0).then(|| used as f64 / total as f64)
 }

@@ -17,7 +17,7 @@ pub use disk_usage::{
 pub use facts::{
     ContainerDetails, Host, HostContents, HostFacts, HostQuery, HostReading, Liveness, Login,
 };
-pub use machine::{Disk, Inodes, Machine, Pressures};
+pub use machine::{CpuTime, Disk, Inodes, Machine, Pressures};
 pub use outage::{Outage, OutageCause, OutageVerdict};
 pub use plan_facts::{
     ContainerStorage, ImageNeed, MountedVolume, NodeContents, NodeFacts, NodeQuery, Pull,

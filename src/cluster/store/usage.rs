@@ -134,5 +134,6 @@ impl Store {
     pub(crate) fn record_machine(&mut self, node: NodeId, machine: Arc<Machine>, at: Timestamp) {
         self.dirty.node_tasks.insert(node.clone());
         self.usage.record_host(node, machine, at);
+        self.bump_revision(DataKind::Usage);
     }
 }

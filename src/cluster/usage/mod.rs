@@ -2,6 +2,7 @@
 
 mod disk_trend;
 mod history;
+mod host;
 mod sample;
 mod total;
 
@@ -13,6 +14,7 @@ use self::history::{History, LongHistory};
 pub use self::{
     disk_trend::DiskTrend,
     history::{LONG_HISTORY, LONG_HISTORY_STEP, USAGE_HISTORY_LEN, USAGE_HISTORY_STEP},
+    host::HostUsage,
     sample::{Metric, Sample},
     total::{Measurement, UsageTotal},
 };
@@ -110,24 +112,6 @@ impl TaskUsage {
 
 fn steps_before(now: Timestamp, steps: usize) -> Timestamp {
     now.add_nanos(-(USAGE_HISTORY_STEP.as_nanos() as i64) * steps as i64)
-}
-
-/// A node's host metrics and the time at which they were received.
-#[derive(Clone, Debug)]
-pub struct HostUsage {
-    pub machine: Arc<Machine>,
-    pub at: Timestamp,
-    /// The trend of each of [`Machine::disks`].
-    pub disk_trends: [DiskTrend; 2],
-}
-
-impl HostUsage {
-    /// How long host metrics are used after they were read.
-    pub const VALIDITY: Duration = Duration::from_secs(300);
-
-    pub fn is_current(&self, now: Timestamp) -> bool {
-        self.at.age(now) < Self::VALIDITY
-    }
 }
 
 /// The samples that skep has taken so far.
@@ -291,13 +275,8 @@ impl UsageSamples {
     }
 
     pub(super) fn record_host(&mut self, node: NodeId, machine: Arc<Machine>, at: Timestamp) {
-        let mut disk_trends = self.hosts.remove(&node).map(|h| h.disk_trends).unwrap_or_default();
-        for (trend, disk) in disk_trends.iter_mut().zip(machine.disks()) {
-            if let Some(disk) = disk {
-                trend.record(disk, at);
-            }
-        }
-        self.hosts.insert(node, HostUsage { machine, at, disk_trends });
+        let host = self.hosts.entry(node).or_insert_with(|| HostUsage::new(at));
+        host.record(machine, at);
     }
 
     pub(super) fn set_error(&mut self, source: SampleSource, error: Option<SampleError>) {

@@ -2,7 +2,7 @@
 
 mod text;
 
-use std::{collections::HashSet, io::IsTerminal};
+use std::{collections::HashSet, io::IsTerminal, time::Duration};
 
 use anyhow::{Result, anyhow, bail};
 use serde_json::{Value, json};
@@ -20,6 +20,9 @@ use skep_session::{
 
 pub use self::text::nodes_text;
 use crate::CommandContext;
+
+/// The time between the two readings that give the share of a host's CPUs.
+const CPU_PERIOD: Duration = Duration::from_millis(500);
 use crate::shared::{
     error::{UNKNOWN, WithExitCode},
     output::{print, print_notices},
@@ -44,6 +47,8 @@ pub struct NodeRow {
     pub node: Node,
     /// The data collected from the node itself.
     pub details: NodeAccessStatus,
+    /// The share of the host's CPUs that was busy, from 0 to 1.
+    pub cpu_share: Option<f64>,
 }
 
 /// Prints the nodes of every Swarm. Exits with [`UNKNOWN`] if a Swarm can't be read.
@@ -123,11 +128,24 @@ async fn read_swarm_nodes(
         let engines = engines.clone();
         async move {
             let details = engines.status(&node.id).await;
-            NodeRow { node, details }
+            let cpu_share = measure_cpu(&engines, &node.id, &details).await;
+            NodeRow { node, details, cpu_share }
         }
     };
     let rows = futures_util::future::join_all(listed.into_iter().map(inspect)).await;
     Ok((store.info().id.to_string(), rows))
+}
+
+/// Reads a host again, and returns the share of its CPUs that was busy since the `first` reading.
+async fn measure_cpu(
+    engines: &NodeEngines,
+    node: &NodeId,
+    first: &NodeAccessStatus,
+) -> Option<f64> {
+    let earlier = first.machine.as_ref()?.cpu_time?;
+    tokio::time::sleep(CPU_PERIOD).await;
+    engines.poll(node.clone());
+    engines.status(node).await.machine?.cpu_time?.share_since(earlier)
 }
 
 /// Returns a node as JSON, with null for unknown values. Fields may be added but never renamed.
@@ -136,6 +154,7 @@ pub fn node_json(row: &NodeRow) -> Value {
     let access = &row.details.access;
     let machine = row.details.machine.as_deref().cloned().unwrap_or_default();
     let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+    let percent = |share: f64| (share * 1_000.0).round() / 10.0;
     let (reason, hint) = match access {
         NodeAccess::Unreachable { reason, hint } => (Some(reason.clone()), Some(hint)),
         _ => (machine.read_error.as_ref().map(ToString::to_string), None),
@@ -152,6 +171,9 @@ pub fn node_json(row: &NodeRow) -> Value {
         "arch": machine.arch.as_deref().map(str::to_owned).or_else(|| text(&node.arch)),
         "cgroup": machine.cgroup,
         "storage": machine.storage,
+        "cpu_percent": row.cpu_share.map(percent),
+        "mem_percent": machine.memory_share().map(percent),
+        "disk_percent": machine.disk_share().map(percent),
         "load1": machine.load.map(|load| load[0]),
         "mem_total": machine.memory.or(Some(node.memory).filter(|n| *n > 0)),
         "mem_available": machine.available_memory,

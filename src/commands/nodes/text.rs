@@ -9,7 +9,7 @@ use crate::shared::table::format_columns;
 
 /// Formats the node table, followed by any access errors and the version comparison.
 pub fn nodes_text(lines: &[NodeRow]) -> String {
-    let header = ["NODE", "ACCESS", "LOAD", "MEMORY FREE", "DISK FREE", "UP"];
+    let header = ["NODE", "ACCESS", "CPU", "LOAD", "MEMORY FREE", "DISK FREE", "UP"];
     let mut table = vec![header.map(str::to_owned).to_vec()];
     table.extend(lines.iter().map(row));
     let mut out = format_columns(table);
@@ -46,6 +46,7 @@ fn row(line: &NodeRow) -> Vec<String> {
     vec![
         clean(&line.node.hostname).into_owned(),
         access,
+        line.cpu_share.map_or_else(unknown, |share| format!("{:.0}%", share * 100.0)),
         machine.load.map_or_else(unknown, |load| format!("{:.2}", load[0])),
         free(machine.available_memory, memory),
         free(machine.fullest_disk().map(|d| d.free), machine.fullest_disk().map(|d| d.total)),
@@ -145,7 +146,11 @@ mod tests {
             NodeAccessStatus { access: none, machine: None },
             NodeAccessStatus { access: NodeAccess::Local, machine: Some(Arc::new(typical)) },
         ];
-        nodes.into_iter().zip(seen).map(|(node, seen)| NodeRow { node, details: seen }).collect()
+        nodes
+            .into_iter()
+            .zip(seen)
+            .map(|(node, seen)| NodeRow { node, details: seen, cpu_share: None })
+            .collect()
     }
 
     #[test]

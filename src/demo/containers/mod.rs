@@ -342,6 +342,20 @@ pub(super) fn used_images(sim: &Sim, node: &str) -> BTreeSet<String> {
     all(sim, node).into_iter().map(|container| container.image).collect()
 }
 
+/// Returns the ID of each container with the size of its log. Only the proxy's log is large.
+pub(super) fn log_sizes(sim: &Sim, node: &str) -> Vec<(String, u64)> {
+    let size = |container: &SimContainer| {
+        let is_proxy = container.image.starts_with("edge/proxy") && container.ended.is_none();
+        if is_proxy { 940 << 20 } else { storage::writable_size(&container.name) / 4 }
+    };
+    all(sim, node).iter().map(|container| (container.id.clone(), size(container))).collect()
+}
+
+/// Returns the bytes in the writable layers of all containers.
+pub(super) fn writable_bytes(sim: &Sim, node: &str) -> u64 {
+    all(sim, node).iter().map(|container| storage::writable_size(&container.name)).sum()
+}
+
 /// Returns the names of the volumes that containers mount, including stopped containers.
 pub(super) fn used_volumes(sim: &Sim, node: &str) -> BTreeSet<String> {
     all(sim, node).into_iter().flat_map(|container| container.volumes).collect()

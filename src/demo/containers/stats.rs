@@ -41,6 +41,35 @@ fn load_of(image: &str) -> Load {
     Load { cores, memory, network, disk }
 }
 
+fn memory_limit(task: &SimTask) -> Option<f64> {
+    let template: Value = serde_json::from_str(&task.template).ok()?;
+    template["Resources"]["Limits"]["MemoryBytes"].as_f64().filter(|bytes| *bytes > 0.0)
+}
+
+/// What the tasks of one node use on average.
+#[derive(Default)]
+pub(crate) struct NodeLoad {
+    pub cores: f64,
+    pub memory: u64,
+    /// The CPU time of all tasks so far, including those that have ended.
+    pub cpu_seconds: f64,
+}
+
+pub(crate) fn node_load(sim: &Sim, node: &str) -> NodeLoad {
+    let mut total = NodeLoad::default();
+    let tasks = sim.tasks.values().filter(|task| task.node.as_deref() == Some(node));
+    for task in tasks.filter(|task| task.started > 0) {
+        let load = load_of(&task.image);
+        let end = if task.is_terminal() { task.since } else { sim.now };
+        total.cpu_seconds += load.cores * (end - task.started).max(0) as f64 / SECOND as f64;
+        if !task.is_terminal() {
+            total.cores += load.cores;
+            total.memory += (memory_limit(task).unwrap_or(UNLIMITED_MEMORY) * load.memory) as u64;
+        }
+    }
+    total
+}
+
 fn is_leaking(sim: &Sim, task: &SimTask) -> bool {
     let node = task.node.as_ref().and_then(|id| sim.nodes.get(id));
     !sim.story.is_empty()
@@ -62,12 +91,16 @@ pub(crate) fn kill_leaking_task(sim: &mut Sim) {
 /// of other nodes, because `demo-serve` gives them no engines.
 pub(crate) fn stats(sim: &Sim, id: &str) -> ApiResult {
     let task = sim.tasks.values().find(|task| task.container.as_deref() == Some(id));
-    let task = task.ok_or_else(|| api_error(404, format!("No such container: {id}")))?;
-    if task.state != SimState::Running {
+    let (image, started, is_running) = match (task, super::find_standalone(sim, id)) {
+        (Some(task), _) => (&*task.image, task.started, task.state == SimState::Running),
+        (None, Some((image, started, ended))) => (image, started, ended.is_none()),
+        (None, None) => return Err(api_error(404, format!("No such container: {id}"))),
+    };
+    if !is_running {
         return Ok(ok(&json!({ "id": id, "read": "0001-01-01T00:00:00Z", "memory_stats": {} })));
     }
-    let load = load_of(&task.image);
-    let seconds = (sim.now - task.started) as f64 / SECOND as f64;
+    let load = load_of(image);
+    let seconds = (sim.now - started) as f64 / SECOND as f64;
     // A number from 0 to 1 that makes the replicas of a service differ.
     let variation = f64::from(id.bytes().fold(0, u8::wrapping_add)) / 255.0;
     let wave = |period: f64| TAU * (seconds / period + variation);
@@ -76,10 +109,9 @@ pub(crate) fn stats(sim: &Sim, id: &str) -> ApiResult {
         let swing = |period: f64| 0.35 * period / TAU * (1.0 + wave(period).sin());
         (rate * (0.8 + 0.4 * variation) * (seconds + swing(47.0) + swing(173.0))) as u64
     };
-    let template: Value = serde_json::from_str(&task.template).unwrap_or_default();
-    let limit = template["Resources"]["Limits"]["MemoryBytes"].as_f64().filter(|n| *n > 0.0);
+    let limit = task.and_then(memory_limit);
     let mut share = load.memory * (0.9 + 0.2 * variation + 0.04 * wave(97.0).sin());
-    if is_leaking(sim, task) {
+    if task.is_some_and(|task| is_leaking(sim, task)) {
         let progress = (sim.now - sim.story_started_at) as f64 / LEAK_KILLED_AT as f64;
         share += (0.99 - share) * progress.clamp(0.0, 1.0).sqrt();
     }

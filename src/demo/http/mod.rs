@@ -22,7 +22,7 @@ use response::{ApiError, ApiResult, NO_LEADER, api_error, build_response, ok};
 use super::{
     Shared, containers,
     filters::Filters,
-    hostile,
+    host, hostile,
     objects::{ObjectKind, api, services as made},
     registry, render,
     sim::{Sim, SimService, SimState, SimTask},
@@ -119,6 +119,10 @@ async fn route(
             return Ok(pong);
         }
         ("GET", ["version"]) => return Ok(ok(&system_info::version(&shared.faults))),
+        ("GET", ["info"]) if query.is_set("host") => {
+            let node = shared.node_id();
+            return Ok(build_response(StatusCode::OK, host::report(&shared.sim(), &node)));
+        }
         ("GET", ["info"]) => return Ok(ok(&system_info::info(shared))),
         ("POST", ["swarm", "unlock"]) => {
             let is_locked = shared.is_locked();

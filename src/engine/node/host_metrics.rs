@@ -2,14 +2,14 @@
 
 use std::{collections::HashMap, fmt::Write, path::Path, process::Stdio, time::Duration};
 
-use skep_cluster::hosts::{Disk, Inodes, Machine};
+use skep_cluster::hosts::{CpuTime, Disk, Inodes, Machine};
 
 use super::NodeInfo;
-use crate::{Engine, connect::Endpoint};
+use crate::{Engine, connect::Endpoint, gate::Limits};
 
 /// The files to read, relative to `/proc`.
-const PROC_FILES: [&str; 6] =
-    ["loadavg", "uptime", "meminfo", "pressure/cpu", "pressure/memory", "pressure/io"];
+const PROC_FILES: [&str; 7] =
+    ["stat", "loadavg", "uptime", "meminfo", "pressure/cpu", "pressure/memory", "pressure/io"];
 /// The number of lines to read from each file, which covers all the values needed.
 const LINES_PER_FILE: usize = 5;
 const CONTAINERD_CONFIG: &str = "/etc/containerd/config.toml";
@@ -58,6 +58,15 @@ pub(super) async fn run_remote(engine: &Engine, command: &str) -> Result<String,
         Some(result) => result.map_err(|error| error.to_string()),
         None => Err("host metrics are not available over TCP".into()),
     }
+}
+
+/// Returns what the commands of this module would print on a simulated node, which has no host.
+pub(super) async fn read_simulated(engine: &Engine) -> Result<String, String> {
+    let read = async {
+        engine.get("/info?host=1", LOCAL_TIMEOUT, Limits::OPTIONAL).await?.read_body().await
+    };
+    let body = read.await.map_err(|error| error.brief())?;
+    Ok(String::from_utf8_lossy(&body).into_owned())
 }
 
 async fn run_local(command: &str) -> Result<String, String> {
@@ -125,6 +134,7 @@ pub(super) async fn log_sizes(
         "echo; cd {root}/containers 2>/dev/null && test -r . && echo @logs && {PRINT_LOG_SIZES}"
     );
     let output = match engine.endpoint() {
+        _ if info.is_simulated => read_simulated(engine).await?,
         Endpoint::Unix(socket) => {
             check_local(socket, info).await?;
             run_local(&command).await?
@@ -166,6 +176,7 @@ pub(super) fn parse_metrics(output: &str, machine: &mut Machine) -> bool {
         let [a, b, c] = [(); 3].map(|()| number(fields.next()));
         machine.load = a.zip(b).zip(c).map(|((a, b), c)| [a, b, c]);
     }
+    machine.cpu_time = section("stat").find_map(parse_cpu_time);
     let uptime = section("uptime").next().and_then(|line| line.split_whitespace().next());
     machine.uptime = number(uptime).and_then(|s| Duration::try_from_secs_f64(s).ok());
     let memory = |name: &str| {
@@ -192,6 +203,16 @@ pub(super) fn parse_metrics(output: &str, machine: &mut Machine) -> bool {
     machine.inodes = inodes.and_then(|(total, free)| Inodes::parse(total, free));
     machine.containerd_disk = containerd.filter(|_| is_separate).map(|(_, disk)| disk);
     machine.load.is_some() || machine.available_memory.is_some() || machine.disk.is_some()
+}
+
+/// Parses the line of `/proc/stat` that adds up all CPUs. Waiting for I/O counts as idle.
+fn parse_cpu_time(line: &str) -> Option<CpuTime> {
+    // The fields after the eighth are already part of the first two.
+    let fields = line.strip_prefix("cpu ")?.split_whitespace().take(8);
+    let ticks: Vec<u64> = fields.map(|field| field.parse().ok()).collect::<Option<_>>()?;
+    let total = ticks.iter().try_fold(0, |sum: u64, ticks| sum.checked_add(*ticks))?;
+    let [_user, _nice, _system, idle, io_wait, ..] = ticks[..] else { return None };
+    Some(CpuTime { busy: total - idle - io_wait, total })
 }
 
 /// Parses a `df` line such as `/dev/sda1 1024000 300000 724000 30% /` into a device and its
@@ -233,6 +254,13 @@ mod tests {
         let invalid = "@loadavg\nNaN -1 x\n@uptime\n-3 0\n@meminfo\nMemTotal: x kB\n@df\na 9% /";
         assert!(!parse_metrics(invalid, &mut unchanged));
         assert_eq!(unchanged, before, "invalid values should stay unknown, not become 0");
+    }
+
+    #[test]
+    fn cpu_time_counts_neither_waiting_nor_guests_twice() {
+        let time = parse_cpu_time("cpu  10 1 5 80 4 0 0 0 7 7");
+        assert_eq!(time, Some(CpuTime { busy: 16, total: 100 }));
+        assert_eq!(["cpu0 1 1 1 1 1", "cpu 1 1", "cpu 1 1 1 x 1"].map(parse_cpu_time), [None; 3]);
     }
 
     #[test]

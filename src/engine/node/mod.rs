@@ -59,6 +59,8 @@ pub struct NodeInfo {
     /// True if the images are in the root directory of the host's own containerd, which Docker's
     /// `data-root` does not move.
     uses_containerd_root: bool,
+    /// True for a node of the simulated Swarm.
+    is_simulated: bool,
 }
 
 /// The fields of `/info` that describe the node.
@@ -81,6 +83,7 @@ struct WireNodeInfo {
     #[serde(rename = "NCPU")]
     cpus: u64,
     mem_total: u64,
+    labels: Option<Vec<String>>,
     swarm: Option<WireSwarmInfo>,
 }
 
@@ -137,6 +140,7 @@ impl WireNodeInfo {
             machine,
             root: self.docker_root_dir,
             uses_containerd_root,
+            is_simulated: self.labels.iter().flatten().any(|label| label == "skep.embedded=true"),
         }
     }
 }
@@ -185,6 +189,7 @@ impl Engine {
             return machine;
         }
         let result = match self.endpoint() {
+            _ if info.is_simulated => host_metrics::read_simulated(self).await,
             Endpoint::Unix(path) => host_metrics::collect_local(path, info).await,
             _ => host_metrics::run_remote(self, &host_metrics::command(info)).await,
         };

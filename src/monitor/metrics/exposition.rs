@@ -65,6 +65,7 @@ families! {
         file system, if it is separate.";
     NodeContainerdDiskFree, gauge, "skep_node_containerd_disk_free_bytes", "The free space on \
         containerd's file system, if it is separate.";
+    NodeCpu, gauge, "skep_node_cpu_busy_ratio", "The share of a host's CPUs that was busy between its last two readings.";
     NodeLoad, gauge, "skep_node_load1", "The load average of a node over one minute.";
     NodeMeasured, gauge, "skep_node_host_metrics_up", "1 if the memory and disk usage of a node are known.";
     ManagerReachable, gauge, "skep_manager_reachable", "1 if the manager counts toward quorum.";

@@ -87,6 +87,9 @@ impl NodeMetrics {
                     out.add(family, &[cluster, labels], bytes);
                 }
             }
+            if let Some(share) = host.and_then(|host| host.cpu_share) {
+                out.add(Family::NodeCpu, &[cluster, labels], share);
+            }
             if let Some([load, ..]) = machine.load {
                 out.add(Family::NodeLoad, &[cluster, labels], load);
             }

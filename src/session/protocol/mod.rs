@@ -267,6 +267,8 @@ pub enum Command {
     Store(Record),
     /// Replaces the set of nodes whose engines stay connected and whose metrics are refreshed.
     PollNodes(Vec<NodeId>),
+    /// Sets whether those nodes have meters on screen, which are refreshed every few seconds.
+    ShowMeters(bool),
     /// Reads a node's host metrics once, connecting if necessary. The result is an [`Event::Node`].
     PollNode(NodeId),
     /// Polls the containers of this node until further notice. `None` stops polling.

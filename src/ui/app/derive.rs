@@ -1,6 +1,6 @@
 //! Recomputes derived state after an update, and tells the sessions what is on screen.
 
-use skep_cluster::Timestamp;
+use skep_cluster::{Timestamp, usage::MAX_SAMPLED_NODES};
 use skep_triage::{SiteRequests, evidence::BackgroundReads};
 
 use crate::{
@@ -133,10 +133,12 @@ impl App {
 
         let mut services = Vec::new();
         let mut nodes = Vec::new();
+        let mut metered = Vec::new();
         let mut container_node = None;
         if is_shown {
             layers.screens.collect_polled_services(cx, &mut services);
             nodes = layers.visible_nodes(cx.cluster);
+            metered = layers.metered_nodes(cx.cluster);
             container_node = layers.container_node(cx.cluster);
         }
         // An open log keeps streaming even while another view is shown.
@@ -148,6 +150,12 @@ impl App {
             None => Vec::new(),
         };
 
+        // The wall samples a cluster's services whenever it has room for meters.
+        if self.multi_cluster.active == Some(MultiClusterView::Wall) && !sampled.is_empty() {
+            let up = cx.cluster.model.live().nodes().filter(|node| node.is_up());
+            metered = up.take(MAX_SAMPLED_NODES).map(|node| node.id.clone()).collect();
+        }
+
         let is_overview =
             self.multi_cluster.active.is_none() && layers.screens.view == View::Overview;
         let scope = if is_overview { SampleScope::OnScreen } else { SampleScope::WholeSmallSwarm };
@@ -155,7 +163,7 @@ impl App {
 
         let cluster = &mut self.clusters[index];
         cluster.model.observer.count_requests_of(listed);
-        cluster.subscribe(services, nodes, container_node);
+        cluster.subscribe(services, (nodes, metered), container_node);
         if self.multi_cluster.active.is_none() {
             cluster.model.cpu_sparkline_scale = cpu_scale(&sampled, &cluster.model);
         }

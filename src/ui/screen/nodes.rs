@@ -14,7 +14,7 @@ use skep_cluster::{
 use skep_config::Slot;
 
 use crate::{
-    pane::{draw_border, draw_empty, title, unavailable_message},
+    pane::{draw_border, draw_empty, draw_rows, title, unavailable_message},
     screen::{
         Count, Cx, Screen,
         overview::node_meters,
@@ -197,8 +197,9 @@ pub const COLUMNS: &[Column<Node>] = &[
         },
         key: |n, c| Key::Number(-(c.store().node_tally(&n.id).running as i64)),
     },
-    cpu_column(),
-    memory_column(),
+    node_meters::CPU,
+    node_meters::MEMORY,
+    node_meters::DISK,
     Column {
         title: "CPU RESERVED",
         min: 12,
@@ -269,7 +270,7 @@ pub const COLUMNS: &[Column<Node>] = &[
         title: LOAD,
         min: 5,
         max: 7,
-        drop_priority: 2,
+        drop_priority: 5,
         align_right: true,
         cell: |n, c| machine(n, c, |m| m.load.map(|load| Cell::text(format!("{:.2}", load[0])))),
         key: |n, c| {
@@ -294,7 +295,7 @@ pub const COLUMNS: &[Column<Node>] = &[
         title: DISK_FREE,
         min: 9,
         max: 14,
-        drop_priority: 2,
+        drop_priority: 5,
         align_right: true,
         cell: |n, c| {
             machine(n, c, |m| m.fullest_disk().map(|disk| free_bytes_cell(disk.free, disk.total)))
@@ -343,21 +344,47 @@ pub const COLUMNS: &[Column<Node>] = &[
 /// The columns that only a node's own engine or host can fill.
 const HOST_COLUMNS: [&str; 6] = [KERNEL, SYSTEM, LOAD, MEM_FREE, DISK_FREE, RECLAIMABLE];
 
-/// Returns the columns to draw. `is_full_size` is false for the Overview's narrow pane.
-fn columns(model: &Model, is_full_size: bool) -> Vec<Column<Node>> {
+/// Returns true if skep has figures for more than the connected manager, and the list shows them.
+fn has_meters(cx: Cx<'_>) -> bool {
+    let store = cx.cluster.model.store();
+    let has_host =
+        |node: &Node| store.usage().host(&node.id).is_some_and(|host| host.machine.disk.is_some());
+    let has_figures = store.has_cluster_usage()
+        || store.has_cluster_host_metrics() && store.nodes().any(has_host);
+    has_figures && (cx.is_full_size || node_meters::are_wanted(cx.cluster))
+}
+
+/// Returns the columns to draw. In the Overview's narrow pane, all others give way to the meters.
+fn columns(cx: Cx<'_>) -> Vec<Column<Node>> {
+    let model = &cx.cluster.model;
     let store = model.store();
+    let has_meters = has_meters(cx);
     let has_host_metrics = store.has_cluster_host_metrics();
     let has_reclaimable = model.storage.overview.reclaimable.values().any(|bytes| *bytes > 0);
     let is_normal =
         |node: &Node| node.state == NodeState::Ready && node.availability == Availability::Active;
-    let omits_states = !is_full_size && store.nodes().all(is_normal);
-    let ranked = |column: &Column<Node>| match column.title {
-        RECLAIMABLE if has_reclaimable => Column { drop_priority: 3, ..*column },
-        title if !has_host_metrics && HOST_COLUMNS.contains(&title) => column.on_request(),
-        STATUS | AVAILABILITY if omits_states => Column { drop_priority: 4, ..*column },
-        _ => Column { ..*column },
-    };
-    COLUMNS.iter().map(ranked).collect()
+    let omits_states = (has_meters || !cx.is_full_size) && store.nodes().all(is_normal);
+
+    let mut columns = Vec::from_iter(COLUMNS.iter().map(|column| Column { ..*column }));
+    for column in &mut columns {
+        match column.title {
+            RECLAIMABLE if has_reclaimable => column.drop_priority = if has_meters { 4 } else { 3 },
+            title if !has_host_metrics && HOST_COLUMNS.contains(&title) => {
+                *column = column.on_request()
+            }
+            STATUS | AVAILABILITY if omits_states => column.drop_priority = 4,
+            _ => {}
+        }
+        let is_left_out = if node_meters::is_meter(column) {
+            !has_meters
+        } else {
+            has_meters && !cx.is_full_size && column.drop_priority > 0
+        };
+        if is_left_out {
+            *column = column.on_request();
+        }
+    }
+    columns
 }
 
 /// Returns `cell()` if the task list is available, and `?` otherwise.
@@ -451,11 +478,9 @@ impl Screen for Nodes {
             heading = Line::styled(" Nodes ? ", cluster.style(Slot::Title));
         }
         let store = cluster.model.store();
-        let has_meters =
-            !cx.is_full_size && node_meters::are_wanted(cluster) && store.has_cluster_usage();
-        if has_meters
-            && let Some(note) =
-                node_meters::scope_note(&Vec::from_iter(store.nodes()), &cluster.model)
+        let shown = Vec::from_iter(table.visible_rows().iter().filter_map(|id| store.node(id)));
+        if has_meters(cx)
+            && let Some(note) = node_meters::scope_note(&shown, &cluster.model)
         {
             heading.push_span(Span::styled(format!("· {note} "), cluster.style(Slot::Dim)));
         }
@@ -466,27 +491,34 @@ impl Screen for Nodes {
             let hidden = table.hidden_rows("nodes", SEARCH_FIELDS);
             return draw_empty(cluster, frame, inner, hidden, empty_message);
         }
-        let mut columns = columns(&cluster.model, cx.is_full_size);
-        if has_meters {
-            columns = columns.into_iter().map(node_meters::with_meter).collect();
-        }
-        draw_rows_with_usage(cx, frame, inner, (table, &columns), |id| store.node(id));
-        // The notice about usage has the same place, and usually the same cause.
-        if cx.is_full_size && cluster.sampling.notice(&cluster.model).is_none() {
+        draw_rows(cluster, frame, inner, (table, &columns(cx), cx.focused), |id| store.node(id));
+        if cx.is_full_size {
+            let notice = access_notice(cluster, "host metrics", table.visible_rows());
             draw_notice(
                 cluster,
                 frame,
                 inner,
-                access_notice(cluster, "host metrics", table.visible_rows()),
+                notice.or_else(|| cluster.sampling.notice(&cluster.model)),
             );
         }
     }
 
+    /// Returns the nodes whose hosts can't be read, because their tasks then fill the meters.
     fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {
         if !cx.is_full_size && !node_meters::are_wanted(cx.cluster) {
             return Vec::new();
         }
-        sampled_rows(cx, &self.table, COLUMNS).cloned().map(Subject::Node).collect()
+
+        let model = &cx.cluster.model;
+        let lacks_host = |id: &&NodeId| {
+            let machine = model.node_status(id).and_then(|status| status.machine.as_ref());
+            machine.is_none_or(|machine| machine.cpu_time.is_none())
+        };
+        let is_sorted_by_meter =
+            self.table.sort_label().is_none() && node_meters::is_meter(&COLUMNS[self.table.sort]);
+        let others = if is_sorted_by_meter { self.table.rows() } else { &[] };
+        let rows = self.table.visible_rows().iter().chain(others);
+        rows.filter(lacks_host).cloned().map(Subject::Node).collect()
     }
 
     fn rows(&self) -> Option<&dyn Rows> {

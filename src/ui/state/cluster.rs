@@ -296,16 +296,21 @@ impl Cluster {
     }
 
     /// Tells the session what is on screen. The services of running operations are polled too.
+    /// The nodes in `metered` are read more often than the other `nodes`.
     pub(crate) fn subscribe(
         &mut self,
         mut services: Vec<ServiceId>,
-        nodes: Vec<NodeId>,
+        (mut nodes, metered): (Vec<NodeId>, Vec<NodeId>),
         container_node: Option<NodeId>,
     ) {
+        let metered = self.readable_nodes(metered);
+        let shows_meters = !metered.is_empty();
+        nodes.extend(metered);
         services.extend(self.operations.runner.polled_services(self.model.live()));
         self.model.list_containers_of(container_node.as_ref());
         let commands = [
             self.subscriptions.set_services(services),
+            self.subscriptions.set_meters(shows_meters),
             self.subscriptions.set_nodes(nodes),
             self.subscriptions.set_container_node(container_node),
         ];

@@ -21,21 +21,23 @@ impl NodeShares {
             return Self::default();
         }
 
+        let host = store.usage().host(&node.id).filter(|host| host.is_live(now));
+        let disk = host.and_then(|host| host.machine.disk_share());
+        if let Some(host) = host.filter(|host| host.machine.cpu_time.is_some()) {
+            let memory = host.machine.memory_share();
+            return Self { cpu: host.cpu_share, memory, disk, is_tasks_only: false };
+        }
+
         let of_tasks = |metric: Metric| {
             let used =
                 match store.usage_of(&Subject::Node(node.id.clone()), metric, now).measurement {
-                    Measurement::NotRunning => 0.0,
+                    Measurement::NotRunning if store.has_cluster_usage() => 0.0,
                     measurement => measurement.current()?,
                 };
             Some(used / metric.amount(node.nano_cpus, node.memory)?)
         };
-        let host = store.usage().host(&node.id).filter(|host| host.is_current(now));
-        let disk = host.and_then(|host| host.machine.fullest_disk()).filter(|disk| disk.total > 0);
-        Self {
-            cpu: of_tasks(Metric::Cpu),
-            memory: of_tasks(Metric::Memory),
-            disk: disk.map(|disk| 1.0 - disk.free as f64 / disk.total as f64),
-            is_tasks_only: true,
-        }
+        let cpu = of_tasks(Metric::Cpu);
+        let memory = of_tasks(Metric::Memory);
+        Self { cpu, memory, disk, is_tasks_only: cpu.is_some() || memory.is_some() }
     }
 }

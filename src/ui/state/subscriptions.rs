@@ -15,6 +15,7 @@ pub(super) struct Subscriptions {
     services: Vec<ServiceId>,
     nodes: Vec<NodeId>,
     container_node: Option<NodeId>,
+    shows_meters: bool,
     is_background: bool,
     /// When the session was last notified of user activity.
     last_activity: Option<Timestamp>,
@@ -34,6 +35,11 @@ impl Subscriptions {
         ids.shared_sort();
         ids.dedup();
         update(&mut self.nodes, ids).map(Command::PollNodes)
+    }
+
+    /// Sets whether those nodes have meters on screen.
+    pub fn set_meters(&mut self, shows_meters: bool) -> Option<Command> {
+        update(&mut self.shows_meters, shows_meters).map(Command::ShowMeters)
     }
 
     /// Sets the node whose containers are listed.

@@ -10,7 +10,7 @@ use crate::{
     actions::views::View,
     operate::pending::Pending,
     popup::{Page, PageKind, Popup},
-    screen::{Cx, registry::Screens},
+    screen::{Cx, overview::node_meters, registry::Screens},
     state::{cluster::Cluster, settings::Customization},
     workspace::selection::Selection,
 };
@@ -88,11 +88,9 @@ impl Layers {
                 visible.extend(nodes.into_iter().take(MAX_COMPARED_NODES).map(|n| n.id.clone()));
             }
         }
-        visible.extend(cluster.readable_nodes(match self.screens.view {
-            View::Nodes => self.screens.nodes.table.visible_rows().to_vec(),
-            View::Map => self.screens.map.metered_nodes(),
-            _ => Vec::new(),
-        }));
+        if self.screens.view == View::Map {
+            visible.extend(cluster.readable_nodes(self.screens.map.metered_nodes()));
+        }
         // A problem with a host would count as resolved once its metrics expire.
         let host_rules = [RuleId::NodeDiskLow, RuleId::NodeDiskFilling, RuleId::NodeMemoryLow];
         for problem in cluster.active_problems().filter(|p| host_rules.contains(&p.rule)) {
@@ -103,6 +101,16 @@ impl Layers {
             }
         }
         visible
+    }
+
+    /// Returns the nodes whose meters are on screen.
+    pub fn metered_nodes(&self, cluster: &Cluster) -> Vec<NodeId> {
+        let screens = &self.screens;
+        let is_listed =
+            screens.visible().contains(&View::Nodes) && screens.is_on_screen(View::Nodes);
+        let has_meters =
+            screens.view == View::Nodes || is_listed && node_meters::are_wanted(cluster);
+        if has_meters { screens.nodes.table.visible_rows().to_vec() } else { Vec::new() }
     }
 
     /// Returns the objects whose usage is on screen. A page or a form covers everything below it.

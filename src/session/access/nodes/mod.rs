@@ -239,6 +239,11 @@ impl NodeEngines {
         }
     }
 
+    /// Sets whether the polled nodes have meters on screen, for which they are read more often.
+    pub fn show_meters(&self, shows_meters: bool) {
+        let _ = self.pool.send(NodeRequest::ShowMeters(shows_meters));
+    }
+
     /// Replaces the set of nodes that are kept connected and polled for host metrics.
     pub fn set_polled(&self, nodes: Vec<NodeId>) {
         let _ = self.pool.send(NodeRequest::SetPolled(nodes));

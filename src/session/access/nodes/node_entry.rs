@@ -49,6 +49,8 @@ pub(super) struct NodeEntry {
     pub last_check: Option<Instant>,
     /// When the last health check that included host metrics started.
     pub last_metrics: Option<Instant>,
+    /// True if no recent reading came before the last one.
+    pub needs_second_reading: bool,
     pub is_checking: bool,
     pub backoff: Backoff,
     pub retry_at: Instant,
@@ -68,6 +70,7 @@ impl NodeEntry {
             state_changed_at: now,
             last_check: None,
             last_metrics: None,
+            needs_second_reading: false,
             is_checking: false,
             backoff: Backoff::default(),
             retry_at: now,

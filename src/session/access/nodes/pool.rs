@@ -32,6 +32,10 @@ pub(super) struct PoolTimings {
     /// The metrics interval is also at least this long per watched node, because each read spawns
     /// one local process and several remote ones.
     metrics_interval_per_node: Duration,
+    /// The same for meters that are on screen, which are read on every check of up to 25 nodes.
+    live_interval_per_node: Duration,
+    /// The time between a node's first two readings, which give the first share of its CPU.
+    second_reading_delay: Duration,
     /// How long a failure is cached before a request triggers a new attempt.
     failure_ttl: Duration,
     /// How often the engine's identity is verified again when there is no persistent connection.
@@ -46,6 +50,8 @@ impl Default for PoolTimings {
             check_interval: Duration::from_secs(5),
             slow_metrics_interval: Duration::from_secs(30),
             metrics_interval_per_node: Duration::from_secs(1),
+            live_interval_per_node: Duration::from_millis(200),
+            second_reading_delay: Duration::from_secs(1),
             failure_ttl: Duration::from_secs(2),
             reverify_interval: Duration::from_secs(20),
             tick: Duration::from_millis(500),
@@ -68,6 +74,8 @@ pub(super) enum NodeRequest {
     /// Requests a node's engine only if it is already connected.
     ConnectedEngine(NodeId, oneshot::Sender<Option<Engine>>),
     SetPolled(Vec<NodeId>),
+    /// Sets whether the host metrics of the polled nodes are on screen as meters.
+    ShowMeters(bool),
     /// Reads a node's host metrics once.
     Poll(NodeId),
     /// Sets the channel for the task exits on connected nodes.
@@ -92,6 +100,7 @@ pub(super) struct NodePool<L> {
     manager: Option<EngineAndNode>,
     nodes: HashMap<NodeId, NodeEntry>,
     polled: Vec<NodeId>,
+    shows_meters: bool,
     timings: PoolTimings,
     jobs: JoinSet<(NodeId, u64, JobResult)>,
 }
@@ -115,6 +124,7 @@ where
             manager: None,
             nodes,
             polled,
+            shows_meters: false,
             timings,
             jobs: JoinSet::new(),
         }
@@ -179,6 +189,7 @@ where
             NodeRequest::CurrentManager(reply) => {
                 let _ = reply.send(self.manager.clone());
             }
+            NodeRequest::ShowMeters(shows_meters) => self.shows_meters = shows_meters,
             NodeRequest::ReportExits(exits) => self.exits = Some(exits),
             NodeRequest::PendingLogins(reply) => {
                 let mut logins =
@@ -312,6 +323,9 @@ where
         let is_new = entry.last_check.is_none() && !entry.waiters.is_empty();
         entry.last_check = Some(now);
         if with_metrics {
+            // A first reading says nothing about the CPU, and one after a pause only its average.
+            let pause = self.timings.slow_metrics_interval * 2;
+            entry.needs_second_reading = entry.last_metrics.is_none_or(|last| now - last > pause);
             entry.last_metrics = Some(now);
         }
         let connection = Arc::clone(connection);
@@ -384,16 +398,21 @@ where
         }
     }
 
+    /// Returns the time between two readings of each polled node's host metrics.
+    fn metrics_interval(&self) -> Duration {
+        let timings = &self.timings;
+        let count = self.polled.len();
+        if self.shows_meters || count <= MAX_FAST_POLLED_NODES {
+            timings.check_interval.max(timings.live_interval_per_node * count as u32)
+        } else {
+            timings.slow_metrics_interval.max(timings.metrics_interval_per_node * count as u32)
+        }
+    }
+
     /// Starts the logins and health checks that are due, and disconnects unused nodes.
     fn tick(&mut self) {
         let now = Instant::now();
-        let interval = match self.polled.len() {
-            0..=MAX_FAST_POLLED_NODES => self.timings.check_interval,
-            count => self
-                .timings
-                .slow_metrics_interval
-                .max(self.timings.metrics_interval_per_node * count as u32),
-        };
+        let interval = self.metrics_interval();
         let is_due =
             |last: Option<Instant>, interval| last.is_none_or(|last| now - last >= interval);
         for node in self.polled.clone() {
@@ -402,12 +421,15 @@ where
             match &entry.state {
                 ConnectionState::Untried => self.log_in(&node),
                 ConnectionState::Failed(_) if now >= entry.retry_at => self.log_in(&node),
-                ConnectionState::Connected(_)
-                    if !entry.is_checking
-                        && is_due(entry.last_check, self.timings.check_interval) =>
-                {
-                    let with_metrics = is_due(entry.last_metrics, interval);
-                    self.start_health_check(&node, with_metrics);
+                ConnectionState::Connected(_) if !entry.is_checking => {
+                    let is_second_reading = self.shows_meters
+                        && entry.needs_second_reading
+                        && is_due(entry.last_metrics, self.timings.second_reading_delay);
+                    if is_second_reading || is_due(entry.last_check, self.timings.check_interval) {
+                        let with_metrics =
+                            is_second_reading || is_due(entry.last_metrics, interval);
+                        self.start_health_check(&node, with_metrics);
+                    }
                 }
                 _ => {}
             }

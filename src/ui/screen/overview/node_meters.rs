@@ -1,46 +1,69 @@
-//! The meters that the Overview's Nodes pane has in place of its figures.
+//! The meters of the Nodes view, which are all that the Overview's Nodes pane has.
 
+use skep_base::text::pluralize;
 use skep_cluster::Node;
 
 use crate::{
     state::{cluster::Cluster, model::Model, node_shares::NodeShares, sampling::is_small_swarm},
-    table::columns::{Cell, Column},
-    widget::meter,
+    table::columns::{Cell, Column, Key},
+    widget::{meter, text},
 };
 
-/// Returns true if the pane has meters. They need samples of all tasks, and a user who is present.
-pub(crate) fn are_wanted(cluster: &Cluster) -> bool {
-    is_small_swarm(cluster.model.store()) && !cluster.sampling.is_idle(cluster.now())
-}
+pub(crate) const CPU: Column<Node> =
+    column("CPU", |n, m| cell(shares(n, m).cpu), |n, m| key(shares(n, m).cpu));
+pub(crate) const MEMORY: Column<Node> =
+    column("MEM", |n, m| cell(shares(n, m).memory), |n, m| key(shares(n, m).memory));
+pub(crate) const DISK: Column<Node> =
+    column("DISK", |n, m| cell(shares(n, m).disk), |n, m| key(shares(n, m).disk));
 
-/// Returns a note for the pane's title if the meters leave out the hosts' other processes.
-pub(crate) fn scope_note(nodes: &[&Node], model: &Model) -> Option<&'static str> {
-    let mut shares = nodes.iter().map(|node| NodeShares::of(node, model.store(), model.now));
-    shares.any(|shares| shares.is_tasks_only).then_some("tasks only")
-}
-
-fn cell(node: &Node, model: &Model, pick: fn(NodeShares) -> Option<f64>) -> Cell<'static> {
-    pick(NodeShares::of(node, model.store(), model.now)).map_or(Cell::routine("?"), Cell::meter)
-}
-
-/// Replaces a column of the Nodes view with its meter. Other columns give way to the meters.
-pub(crate) fn with_meter(column: Column<Node>) -> Column<Node> {
-    let meter = Column {
+const fn column(
+    title: &'static str,
+    cell: for<'a> fn(&'a Node, &'a Model) -> Cell<'a>,
+    key: for<'a> fn(&'a Node, &'a Model) -> Key<'a>,
+) -> Column<Node> {
+    Column {
+        title,
         min: meter::PERCENT_WIDTH + 1,
         max: 24,
         drop_priority: 1,
         align_right: false,
-        ..column
-    };
-    match column.title {
-        "CPU" => Column { cell: |n, m| cell(n, m, |shares| shares.cpu), ..meter },
-        "MEM" => Column { cell: |n, m| cell(n, m, |shares| shares.memory), ..meter },
-        "DISK FREE" => {
-            Column { title: "DISK", cell: |n, m| cell(n, m, |shares| shares.disk), ..meter }
-        }
-        // These are important only if a node is down or not active.
-        "" | "NAME" | "STATUS" | "AVAIL" => column,
-        "ROLE" | "TASKS" => Column { drop_priority: 4, ..column },
-        _ => column.on_request(),
+        cell,
+        key,
     }
+}
+
+pub(crate) fn is_meter(column: &Column<Node>) -> bool {
+    [CPU.title, MEMORY.title, DISK.title].contains(&column.title)
+}
+
+fn shares(node: &Node, model: &Model) -> NodeShares {
+    NodeShares::of(node, model.store(), model.now)
+}
+
+fn cell(share: Option<f64>) -> Cell<'static> {
+    share.map_or(Cell::routine("?"), Cell::meter)
+}
+
+fn key(share: Option<f64>) -> Key<'static> {
+    Key::Number(share.map_or(1, |share| (share * -1e4) as i64))
+}
+
+/// Returns true if the Overview's pane has meters. They read every node, so they need a small Swarm
+/// and a user who is present.
+pub(crate) fn are_wanted(cluster: &Cluster) -> bool {
+    is_small_swarm(cluster.model.store()) && !cluster.sampling.is_idle(cluster.now())
+}
+
+/// Returns a note for the title if some meters leave out the other processes of their host.
+pub(crate) fn scope_note(nodes: &[&Node], model: &Model) -> Option<String> {
+    let metered = nodes.iter().map(|node| (node, shares(node, model)));
+    let (partial, whole): (Vec<_>, Vec<_>) = metered
+        .filter(|(_, shares)| shares.memory.is_some())
+        .partition(|(_, shares)| shares.is_tasks_only);
+    Some(match (&partial[..], whole.is_empty()) {
+        ([], _) => return None,
+        (_, true) => "CPU and memory of tasks only".to_owned(),
+        ([(node, _)], false) => format!("tasks only on {}", text::clean(model.node_name(&node.id))),
+        (_, false) => format!("tasks only on {}", pluralize(partial.len(), "node", "nodes")),
+    })
 }

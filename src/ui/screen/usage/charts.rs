@@ -21,7 +21,7 @@ use crate::{
     state::{cluster::Cluster, sampling::Notice},
     widget::{
         chart::{self, Chart, Series, TimeAxis},
-        history, text,
+        history, meter, text,
     },
 };
 
@@ -116,7 +116,8 @@ pub(crate) fn draw(
     let store = cluster.model.store();
     let now = cluster.model.now;
     let usage = UsageCharts { store, subject, now };
-    let [cpu, memory] = [Metric::Cpu, Metric::Memory].map(|metric| usage.with_limit(metric));
+    let [cpu, memory] = [Metric::Cpu, Metric::Memory]
+        .map(|metric| usage.of_host(metric).or_else(|| usage.with_limit(metric)));
     let network = usage.of_pair("Net", [("↓", Metric::NetworkIn), ("↑", Metric::NetworkOut)]);
     let disk = usage.of_pair("Disk", [("r ", Metric::DiskRead), ("w ", Metric::DiskWrite)]);
     let requests = traffic.map(|traffic| RequestCharts::new(traffic, subject, store, now));
@@ -218,6 +219,35 @@ impl UsageCharts<'_> {
         let past = self.store.usage().limit_history(tasks, metric, values.len(), self.now);
         let steps = past.into_iter().zip(values);
         steps.map(|(past, value)| if value.is_some() { past } else { current }).collect()
+    }
+
+    /// Returns the chart of the CPU or the memory of a node's whole host, if that has been read.
+    fn of_host(&self, metric: Metric) -> Option<Chart> {
+        let Subject::Node(id) = self.subject else { return None };
+        let host = self.store.usage().host(id).filter(|host| host.machine.cpu_time.is_some())?;
+        let values = host.history(metric, self.now);
+        values.iter().flatten().next()?;
+
+        let (name, slot, capacity) = if metric == Metric::Cpu {
+            ("Host CPU", Slot::Ok, host.machine.cpus.map(|cpus| pluralize(cpus, "core", "cores")))
+        } else {
+            (
+                "Host memory",
+                Slot::Marked,
+                host.machine.memory.map(|bytes| metric.format(bytes as f64)),
+            )
+        };
+        let value = match host.share(metric).filter(|_| host.is_live(self.now)) {
+            Some(share) => (format!("{:.0}%", share * 100.0), meter::percent_color(share)),
+            None => ("?".to_owned(), Slot::Dim),
+        };
+        let mut title = vec![(name.to_owned(), Slot::Title), value];
+        title.extend(capacity.map(|capacity| (format!("of {capacity}"), Slot::Dim)));
+        Some(Chart {
+            title,
+            series: vec![Series { values, slot }],
+            scale: (1.0, "100%".to_owned()),
+        })
     }
 
     /// Returns the chart of the CPU or the memory, titled for example `Memory 96M of 128M`.

@@ -1,0 +1,50 @@
+//! Simulates a node's host. skep reads a real host's files with a shell, so a simulated node sends
+//! what that shell would print.
+
+use std::fmt::Write;
+
+use super::{
+    containers::{self, stats},
+    sim::{SECOND, Sim},
+    storage,
+};
+
+const GIB: u64 = 1 << 30;
+const TICKS_PER_SECOND: f64 = 100.0;
+/// The node on which a process outside Docker is busy.
+const BUSY_NODE: &str = "node-6";
+/// The disk of every node, and the part of it that the operating system takes.
+const DISK_BYTES: u64 = 16 * GIB;
+const SYSTEM_BYTES: u64 = 5 * GIB;
+
+/// Returns the metrics of `node`, and the sizes of its logs.
+pub(super) fn report(sim: &Sim, node: &str) -> String {
+    let Some(host) = sim.nodes.get(node) else { return String::new() };
+    let uptime = (sim.now - sim.created) as f64 / SECOND as f64;
+    let (own_cores, own_memory) =
+        if host.hostname == BUSY_NODE { (1.9, 3 * GIB) } else { (0.1, GIB) };
+    let tasks = stats::node_load(sim, node);
+
+    let total = (uptime * host.nano_cpus as f64 / 1e9 * TICKS_PER_SECOND) as u64;
+    let busy = ((uptime * own_cores + tasks.cpu_seconds) * TICKS_PER_SECOND) as u64;
+    let load = own_cores + tasks.cores;
+    let memory = host.memory.unsigned_abs();
+    let logs = containers::log_sizes(sim, node);
+    let stored = storage::stored_bytes(sim, node) + logs.iter().map(|(_, size)| size).sum::<u64>();
+    // A generated Swarm can have thousands of containers on a node, which must not look full.
+    let disk = DISK_BYTES.max((SYSTEM_BYTES + stored) * 4 / 3);
+
+    let mut report = format!(
+        "@stat\ncpu {busy} 0 0 {} 0\n@loadavg\n{load:.2} {load:.2} {load:.2}\n@uptime\n{uptime:.0}\n\
+         @meminfo\nMemTotal: {} kB\nMemAvailable: {} kB\n@df\n/dev/vda1 {} - {} 0% /\n@logs\n",
+        total.saturating_sub(busy),
+        memory >> 10,
+        memory.saturating_sub(own_memory + tasks.memory).max(memory / 4) >> 10,
+        disk >> 10,
+        (disk - SYSTEM_BYTES - stored) >> 10,
+    );
+    for (id, size) in logs {
+        let _ = writeln!(report, "{} {id:.12}", size >> 10);
+    }
+    report
+}
