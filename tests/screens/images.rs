@@ -167,6 +167,8 @@ fn prune_plan_has_the_options_of_the_command() {
         let usage = DiskUsage {
             images: None,
             volumes: None,
+            volume_sizes: Default::default(),
+            container_sizes: Default::default(),
             writable_layers: None,
             build_cache: Some(vec![cache]),
             logs: Ok(vec![LogUsage { owner, size: 102 << 20, needs_rotation: true }]),

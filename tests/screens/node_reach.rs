@@ -170,6 +170,8 @@ fn node_page_measures_the_disk_on_request() {
     let usage = DiskUsage {
         images: Some(3 << 30),
         volumes: Some(0),
+        volume_sizes: Default::default(),
+        container_sizes: Default::default(),
         writable_layers: Some(0),
         build_cache: Some(Vec::new()),
         logs: Err("no root".into()),

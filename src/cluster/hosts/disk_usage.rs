@@ -1,6 +1,9 @@
 //! What Docker stores on a node's disk, by kind.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
 use skep_base::text::{format_bytes, shell_quote};
 
@@ -8,8 +11,9 @@ use crate::{NodeId, Timestamp};
 
 /// The size at which a log without rotation is reported.
 pub const LARGE_LOG_BYTES: u64 = 50 << 20;
-/// The options that limit a container's log to 30 MB.
-const ROTATION_OPTIONS: &str = "--log-driver json-file --log-opt max-size=10m --log-opt max-file=3";
+/// The flags that limit a container's log to 30 MB.
+pub const ROTATION_FLAGS: [(&str, &str); 3] =
+    [("log-driver", "json-file"), ("log-opt", "max-size=10m"), ("log-opt", "max-file=3")];
 
 /// The disk usage of each node that was queried, or the reason why it could not be measured.
 pub type NodeDiskUsage = BTreeMap<NodeId, Result<DiskUsage, String>>;
@@ -29,8 +33,12 @@ pub enum DiskScope {
 pub struct DiskUsage {
     pub images: Option<u64>,
     pub volumes: Option<u64>,
+    /// The size of each volume that was measured.
+    pub volume_sizes: HashMap<String, u64>,
     /// The files that containers have written outside of volumes.
     pub writable_layers: Option<u64>,
+    /// The size of each container's writable layer, by ID.
+    pub container_sizes: HashMap<String, u64>,
     pub build_cache: Option<Vec<CacheRecord>>,
     /// The logs, largest first, or the reason why they could not be measured.
     pub logs: Result<Vec<LogUsage>, String>,
@@ -102,14 +110,12 @@ impl LogUsage {
     pub fn rotation_advice(&self, host: &str) -> String {
         let name = self.owner.name();
         let size = format_bytes(self.size);
+        let options = ROTATION_FLAGS.map(|(flag, value)| format!("--{flag} {value}")).join(" ");
         let action = match self.owner {
             LogOwner::Service(_) => {
-                format!(
-                    "To rotate them: docker service update {ROTATION_OPTIONS} {}",
-                    shell_quote(name)
-                )
+                format!("To rotate them: docker service update {options} {}", shell_quote(name))
             }
-            LogOwner::Container(_) => format!("Recreate the container with {ROTATION_OPTIONS}"),
+            LogOwner::Container(_) => format!("Recreate the container with {options}"),
         };
         format!("The logs of {name} take {size} on {host} and grow without limit. {action}")
     }

@@ -12,7 +12,7 @@ mod versions;
 pub use attachments::{AttachedContainer, NetworkInUse};
 pub use disk_usage::{
     CacheRecord, DiskScope, DiskUsage, LARGE_LOG_BYTES, LogOwner, LogUsage, NodeDiskUsage,
-    sum_bytes,
+    ROTATION_FLAGS, sum_bytes,
 };
 pub use facts::{
     ContainerDetails, Host, HostContents, HostFacts, HostQuery, HostReading, Liveness, Login,

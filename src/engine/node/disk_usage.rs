@@ -60,6 +60,7 @@ struct WireImage {
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
 struct WireContainer {
+    id: String,
     size_rw: i64,
 }
 
@@ -112,6 +113,11 @@ impl WireDiskUsage {
         sum_bytes(containers.iter().map(|container| bytes(container.size_rw)))
     }
 
+    fn container_sizes(&self) -> HashMap<String, u64> {
+        let containers = items(&self.container_usage, &self.containers).iter();
+        containers.map(|container| (container.id.clone(), bytes(container.size_rw))).collect()
+    }
+
     fn volume_sizes(&self) -> HashMap<String, u64> {
         let sizes = items(&self.volume_usage, &self.volumes).iter().filter_map(|volume| {
             Some((volume.name.clone(), u64::try_from(volume.usage_data.as_ref()?.size).ok()?))
@@ -155,7 +161,9 @@ impl Engine {
         Ok(DiskUsage {
             images: full.map(WireDiskUsage::image_size),
             volumes: full.map(|usage| sum_bytes(usage.volume_sizes().into_values())),
+            volume_sizes: full.map(WireDiskUsage::volume_sizes).unwrap_or_default(),
             writable_layers: full.map(WireDiskUsage::writable_size),
+            container_sizes: full.map(WireDiskUsage::container_sizes).unwrap_or_default(),
             build_cache: measured.as_ref().map(WireDiskUsage::cache_records),
             logs,
         })

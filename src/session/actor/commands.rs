@@ -22,6 +22,7 @@ use crate::{
     logs::follow,
     poller::{Poller, containers},
     protocol::{Command, Event, outbox::UiClosed},
+    sampler::other_containers,
     stacks::{export::fetch_stacks, list_dir, read_remains},
 };
 
@@ -66,6 +67,7 @@ impl Actor {
             Command::PollNodes(nodes) => self.nodes.set_polled(nodes),
             Command::ShowMeters(shows_meters) => self.nodes.show_meters(shows_meters),
             Command::PollNode(node) => self.nodes.poll(node),
+            Command::SampleOtherContainers(node) => self.sample_other_containers(node),
             Command::Sample(targets) => self.sampler.set_targets(targets),
             Command::Containers(node) => self.list_containers(node),
             Command::ContainerDocument(token, node, id) => {
@@ -189,6 +191,15 @@ impl Actor {
         self.containers.set(node, &self.nodes.on_request(), self.config.budget, &self.out);
     }
 
+    fn sample_other_containers(&self, node: NodeId) {
+        let engines = self.nodes.clone();
+        let out = self.out.clone();
+        tokio::spawn(async move {
+            let samples = other_containers::sample(&engines, &node).await;
+            out.send(Event::OtherContainers(node, samples)).await
+        });
+    }
+
     fn record_outcome(&self, outcome: ResolvedOutcome) {
         let swarm = self.swarm.clone().unwrap_or_default();
         let audit = Audit::new(self.config.history.audit.clone(), self.config.user.clone());
@@ -255,6 +266,7 @@ impl Actor {
             Command::PollNodes(nodes) => self.nodes.set_polled(nodes),
             Command::ShowMeters(shows_meters) => self.nodes.show_meters(shows_meters),
             Command::PollNode(node) => self.nodes.poll(node),
+            Command::SampleOtherContainers(node) => self.sample_other_containers(node),
             Command::Sample(targets) => self.sampler.set_targets(targets),
             Command::Containers(node) => self.list_containers(node),
             Command::ContainerDocument(token, node, id) => {

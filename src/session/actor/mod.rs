@@ -106,6 +106,8 @@ pub(super) struct Actor {
     join_sender: mpsc::Sender<Join>,
     joins: mpsc::Receiver<Join>,
     managers: Managers,
+    /// The reads of images, volumes and containers that the UI can cancel.
+    storage_reads: HashMap<Token, AbortHandle>,
     /// ID of the Swarm, known once a manager has responded.
     swarm: Option<String>,
     generation: Generation,
@@ -215,6 +217,7 @@ impl Actor {
         let drift = DriftTask::start(&config.history.versions, &out);
         Self {
             managers: Managers::new(std::mem::take(&mut config.managers)),
+            storage_reads: HashMap::new(),
             watcher: LogWatcher::start(out.clone()),
             config,
             out,

@@ -7,6 +7,7 @@ use skep_action::{
 };
 use skep_cluster::{NodeId, hosts::DiskScope};
 use skep_engine::Engine;
+use tokio::task::AbortHandle;
 
 use crate::{
     access::{
@@ -29,20 +30,21 @@ use crate::{
 impl Actor {
     /// Starts working on `request` in the background. `manager` is `None` while disconnected.
     pub(super) fn handle_storage_request(
-        &self,
+        &mut self,
         token: Token,
         request: StorageRequest,
         manager: Option<&Engine>,
     ) {
         let out = self.out.clone();
+        self.storage_reads.retain(|_, read| !read.is_finished());
         match request {
             StorageRequest::Images { nodes, services, disk } => {
-                // Only a prune measures the disk. The other requests fill a view.
+                // Only a prune and the Disk tab measure the disk. The other requests fill a view.
                 let engines =
                     if disk.is_some() { self.nodes.on_request() } else { self.nodes.clone() };
                 let (history, swarm) = self.spec_history();
                 let load = load_retained_images(history, swarm, services, self.debug_image.clone());
-                tokio::spawn(async move {
+                let read = tokio::spawn(async move {
                     // A prune can't skip its only node.
                     if disk.is_some() && nodes.len() == 1 {
                         engines.log_in(&nodes).await;
@@ -53,6 +55,11 @@ impl Actor {
                     while let Some(read) = reads.join_next().await {
                         let Ok((node, images)) = read else { continue };
                         responsive.extend(images.is_ok().then(|| node.clone()));
+                        if let (Err(reason), Some(scope @ DiskScope::Full)) = (&images, disk) {
+                            let failed =
+                                StorageEvent::DiskUsage(node.clone(), scope, Err(reason.clone()));
+                            send(&out, token, failed).await?;
+                        }
                         send(&out, token, StorageEvent::Images(node, images)).await?;
                     }
                     match disk {
@@ -60,6 +67,10 @@ impl Actor {
                         None => send(&out, token, StorageEvent::Finished).await,
                     }
                 });
+                self.storage_reads.insert(token, read.abort_handle());
+            }
+            StorageRequest::Cancel => {
+                self.storage_reads.remove(&token).iter().for_each(AbortHandle::abort)
             }
             StorageRequest::DiskUsage(node) => {
                 tokio::spawn(measure(
@@ -84,7 +95,7 @@ impl Actor {
                 let engines = self.nodes.on_request();
                 let mut volumes = read_volumes(&engines, nodes.clone(), with_sizes);
                 let mut containers = read_containers(&engines, nodes);
-                tokio::spawn(async move {
+                let read = tokio::spawn(async move {
                     while let Some(read) = volumes.join_next().await {
                         let Ok((node, volumes)) = read else { continue };
                         send(&out, token, StorageEvent::Volumes(node, volumes)).await?;
@@ -95,6 +106,7 @@ impl Actor {
                     }
                     send(&out, token, StorageEvent::Finished).await
                 });
+                self.storage_reads.insert(token, read.abort_handle());
             }
             StorageRequest::Facts(query) => {
                 let facts = read_node_facts(self.nodes.clone(), *query);

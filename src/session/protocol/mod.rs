@@ -27,7 +27,7 @@ use skep_cluster::{
         DiskScope, DiskUsage, NodeFacts, NodeQuery, StoredContainer, StoredImage, StoredVolume,
     },
     logs::SourceError,
-    usage::{PastSamples, SampleBatch, SampleTarget},
+    usage::{PastSamples, Sample, SampleBatch, SampleTarget},
     volumes::Stay,
     wiring::{SocketCheck, SocketQuery},
 };
@@ -152,6 +152,8 @@ pub enum StorageRequest {
     Data { nodes: Vec<NodeId>, with_sizes: bool },
     /// Runs the lookups of a plan.
     Facts(Box<NodeQuery>),
+    /// Abandons the `Images` or `Data` request with the same token.
+    Cancel,
     /// Applies a cleanup plan.
     Apply(Box<ApprovedCleanup>),
 }
@@ -275,6 +277,8 @@ pub enum Command {
     Containers(Option<NodeId>),
     /// Replaces the tasks whose usage is sampled, most important first.
     Sample(Vec<SampleTarget>),
+    /// Samples the running containers of a node that belong to no task, once.
+    SampleOtherContainers(NodeId),
     /// Fetches the raw document of a container for display.
     ContainerDocument(Token, NodeId, ContainerId),
     /// Sets whether the cluster is off screen, where a failed task doesn't speed up polling.
@@ -423,6 +427,8 @@ pub enum Event {
     Containers(NodeId, Box<Result<DecodedList<Container>, NodeAccessError>>),
     /// Usage samples from one source, or the reason that it has none.
     Samples(SampleBatch),
+    /// The response to [`Command::SampleOtherContainers`], unless the node can't be read.
+    OtherContainers(NodeId, Option<Vec<(Arc<str>, Sample)>>),
     /// The last hour of tasks that have just been sampled.
     PastSamples(Vec<PastSamples>),
     /// The requested report of the load that watching causes.

@@ -3,6 +3,7 @@
 //! Each source has its own Tokio task, so that a slow or lost node does not delay the others.
 
 mod node;
+pub(crate) mod other_containers;
 mod prometheus;
 
 use std::{

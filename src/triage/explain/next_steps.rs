@@ -217,7 +217,9 @@ fn rank(problem: &Problem, remedy: Remedy) -> Rank {
         Remedy::Rollback if problem.needs_older_spec => Rank::Other,
         // A slow update has not failed, and may only need time.
         Remedy::Rollback if problem.rule != RuleId::UpdateSlow => Rank::Rollback,
-        Remedy::Rollback | Remedy::Describe | Remedy::Tasks | Remedy::Events => Rank::Last,
+        Remedy::Rollback | Remedy::Describe | Remedy::Disk | Remedy::Tasks | Remedy::Events => {
+            Rank::Last
+        }
         // Until skep can quote the reason, the log is the best lead.
         Remedy::Logs if problem.logged_error.is_some() => Rank::Last,
         _ => Rank::Other,
@@ -255,6 +257,7 @@ fn command(store: &Store, subject: &Subject, remedy: Remedy) -> Option<String> {
         (Subject::Node(_), Remedy::Activate) => "skep node activate",
         (Subject::Node(_), Remedy::NodeLogs) => "skep node logs",
         (Subject::Node(_), Remedy::Prune) => "skep prune --node",
+        (Subject::Node(_), Remedy::Disk) => "skep df --node",
         // skep has no subcommands for these.
         (Subject::Node(_), Remedy::Tasks) => "docker node ps",
         (Subject::Node(_), Remedy::Demote) => "docker node demote",

@@ -78,6 +78,8 @@ pub enum Remedy {
     Delete,
     /// Open the object's details page.
     Describe,
+    /// Shows what fills a node's disk.
+    Disk,
     /// Go to the object's tasks.
     Tasks,
     /// Go to the node list.

@@ -233,6 +233,7 @@ pub fn disk_full(cx: &Context<'_>, node: &Node) -> Option<Finding> {
             )
             .tasks(cx, failed)
             .remedy(Remedy::Prune, "remove unused images to free up space")
+            .remedy(Remedy::Disk, "see what uses the space")
             .remedy(Remedy::Drain, "drain it until space is available"),
     )
 }

@@ -165,7 +165,7 @@ pub fn node_disk_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
                 "Without inodes, no file can be created on Docker's disk, even if it has free \
                  space.",
             )
-            .remedy(Remedy::Describe, "see what uses the disk");
+            .remedy(Remedy::Disk, "see what uses the disk");
         return Some(finding);
     }
     host.machine.disks().into_iter().zip(DISK_CONTENTS).find_map(|(disk, directory)| {
@@ -180,7 +180,7 @@ pub fn node_disk_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
                 ))
                 .fact(host.at, amount)
                 .remedy(Remedy::Prune, "remove unused images")
-                .remedy(Remedy::Describe, "see what uses the space");
+                .remedy(Remedy::Disk, "see what uses the space");
         Some(finding)
     })
 }
@@ -213,7 +213,7 @@ pub fn node_disk_filling(cx: &Context<'_>, node: &Node) -> Option<Finding> {
                 log without rotation is the usual cause."
         ))
         .fact(host.at, amount)
-        .remedy(Remedy::Describe, "see what uses the space")
+        .remedy(Remedy::Disk, "see what uses the space")
         .remedy(Remedy::Tasks, "find the task that writes the data")
     })
 }

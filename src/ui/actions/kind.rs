@@ -55,6 +55,7 @@ pub enum ActionKind {
     Remove,
     Prune,
     MeasureVolumes,
+    Disk,
     OpenLogs,
     OpenMoreLogs,
     PreviousLog,

@@ -879,8 +879,15 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             kind: ActionKind::MeasureVolumes,
             id: "volume-sizes",
             keys: &["S"],
-            description: "measure each volume (Volumes) or a node's disk (its page)",
+            description: "measure each volume, or a node's disk",
             contexts: &[Table, Page],
+            ..DEFAULTS
+        },
+        Action {
+            kind: ActionKind::Disk,
+            id: "disk",
+            description: "show what fills a node's disk",
+            contexts: LIST_VIEWS,
             ..DEFAULTS
         },
         Action {

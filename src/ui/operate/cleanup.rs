@@ -73,14 +73,19 @@ impl Operator<'_> {
         let [Subject::Volume(name)] = selection else {
             return self.cluster.show_toast("Select a single volume. Esc clears the marks.");
         };
-        if !self.can_start_cleanup() {
-            return;
-        }
         let volumes = &self.cluster.model.storage.volumes;
         let mut nodes = self.cluster.listed_nodes();
         nodes.retain(|node| volumes.on(node).unwrap_or_default().iter().any(|v| v.name == *name));
         if nodes.is_empty() {
             return self.cluster.show_toast(format!("No reachable node has the volume {name}."));
+        }
+        self.remove_copy(name.clone(), nodes);
+    }
+
+    /// Reads `nodes` again, and then plans the removal of a volume from one of them.
+    pub(super) fn remove_copy(&mut self, name: Arc<str>, nodes: Vec<NodeId>) {
+        if !self.can_start_cleanup() {
+            return;
         }
         let next = PendingOperation::RemoveVolume(name.clone(), nodes.clone());
         let token = self.wait("Reading", format!("the volume {name}"), next);
@@ -215,7 +220,11 @@ impl Operator<'_> {
         let cleanup = self.cluster.operations.cleanup.as_ref();
         let Some(cleanup) = cleanup.filter(|cleanup| cleanup.token == token) else { return };
         let progress = cleanup.progress.clone();
-        self.cluster.model.storage.expire();
+        let storage = &mut self.cluster.model.storage;
+        storage.expire();
+        storage
+            .disk_measurements
+            .retain(|_, measurement| matches!(measurement, DiskMeasurement::InProgress));
         if let Some(error) = &progress.audit_error {
             self.cluster.show_warning(format!("The audit file is missing some removals: {error}"));
         }

@@ -17,7 +17,16 @@ impl Operator<'_> {
         let [Subject::Volume(name)] = selection else {
             return self.cluster.show_toast("Select one volume in :volumes.");
         };
-        let copies = self.copies_of(name);
+        self.open_browser(name, self.copies_of(name));
+    }
+
+    pub(super) fn browse_copy(&mut self, name: &str, node: &NodeId) {
+        let mut copies = self.copies_of(name);
+        copies.retain(|copy| copy.site.id == *node);
+        self.open_browser(name, copies);
+    }
+
+    fn open_browser(&mut self, name: &str, copies: Vec<CopyRow>) {
         if copies.is_empty() {
             return self.cluster.show_toast(format!("No reachable node has the volume {name}."));
         }

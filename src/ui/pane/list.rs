@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The position in a list.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Cursor {
     pub index: usize,
     pub len: usize,
@@ -28,6 +28,17 @@ pub(crate) struct Cursor {
 impl Cursor {
     pub fn new(len: usize) -> Self {
         Self { index: 0, len, first_visible: Cell::new(0), visible_rows: Cell::new(0) }
+    }
+
+    /// Returns this position in a list that now has `len` rows.
+    pub fn within(&self, len: usize) -> Self {
+        Self { index: self.index.min(len.saturating_sub(1)), len, ..self.clone() }
+    }
+
+    /// Scrolls to where `drawn` has been drawn.
+    pub fn keep_window_of(&self, drawn: &Self) {
+        self.first_visible.set(drawn.first_visible.get());
+        self.visible_rows.set(drawn.visible_rows.get());
     }
 
     /// Scrolls as little as possible to show the cursor in `rows`, and returns the visible range.

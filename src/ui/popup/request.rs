@@ -1,7 +1,7 @@
 //! What a popup can ask for after it has handled input. A popup changes only its own state, and
 //! the workspace performs the rest.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::Arc};
 
 use crossterm::event::KeyEvent;
 use serde_json::Value;
@@ -123,6 +123,11 @@ pub(crate) enum OperatorRequest {
     PlanPrune(PruneRequest),
     /// Lets the user mark containers and volumes, and then shows the plan again.
     MarkForPrune(PruneRequest),
+    /// Opens the files of one node's copy of a volume.
+    BrowseCopy(Arc<str>, NodeId),
+    /// Plans the removal of one node's copy of a volume.
+    RemoveCopy(Arc<str>, NodeId),
+    PlanLogRotation(ServiceId),
     PlanSilence(SilenceRequest),
     /// Reads from a volume for the file browser, or shows the plan if that needs a confirmation.
     ReadVolume(VolumeRead),

@@ -89,7 +89,7 @@ impl ScreenState<'_> {
             ActionKind::PreviousLog => !matches!(self.subject(), Some(Subject::Stack(_))),
             ActionKind::Prune => matches!(screens.focus(), View::Nodes | View::Images),
             ActionKind::NextIncident => cluster.settings.is_demo_paced,
-            ActionKind::MeasureVolumes => screens.view == View::Volumes,
+            ActionKind::MeasureVolumes => matches!(screens.view, View::Volumes | View::Nodes),
             ActionKind::Recover => {
                 !cluster.operations.unfinished.is_empty()
                     || cluster.operations.has_running_job()

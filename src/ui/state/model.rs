@@ -19,7 +19,10 @@ use skep_triage::{Problem, Severity};
 
 use crate::{
     names::{Names, order::NameOrder},
-    state::{containers::NodeContainers, storage::Storage, traffic::TrafficCache},
+    state::{
+        containers::NodeContainers, other_containers::OtherContainers, storage::Storage,
+        traffic::TrafficCache,
+    },
 };
 
 /// How long the header of a large cluster may show the same counts of services.
@@ -54,6 +57,8 @@ pub struct Model {
     service_counts: Cell<Option<ServiceCounts>>,
     /// Containers of the node that is shown in the containers view.
     pub(super) containers: Option<NodeContainers>,
+    /// The usage of the containers outside Swarm on the previewed node.
+    pub(crate) other_containers: OtherContainers,
     /// The images and volumes that have been read from nodes.
     pub(crate) storage: Storage,
     /// The versions that more than half of the nodes share, in the order of [`Model::versions`].
@@ -92,6 +97,7 @@ impl Model {
             troubled_services: HashSet::new(),
             service_counts: Cell::new(None),
             containers: None,
+            other_containers: OtherContainers::default(),
             storage: Storage::default(),
             majority_versions: [const { None }; 5],
             majority_versions_key: u64::MAX,

@@ -1,9 +1,9 @@
 //! The images and volumes that have been read from nodes, and when to read them again.
 
-use std::{collections::HashMap, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use skep_action::plan::cleanup::{
-    KeepRules, MissingSpecs, PruneOptions, RetainedImages, SwarmImage,
+    KeepReason, KeepRules, MissingSpecs, PruneOptions, RetainedImages, SwarmImage,
 };
 use skep_base::text::pluralize;
 use skep_cluster::{
@@ -69,6 +69,16 @@ pub(crate) struct ImageOverview {
     /// The bytes that a prune would free on each node.
     pub reclaimable: HashMap<NodeId, u64>,
     pub missing_specs: Option<MissingSpecs>,
+    /// The reason why a prune keeps each image of the nodes whose disks are measured.
+    reasons: HashMap<NodeId, HashMap<Arc<str>, Option<KeepReason>>>,
+}
+
+impl ImageOverview {
+    /// Returns `Some(None)` if a prune removes the image with `id` from `node`, or else the reason
+    /// why it doesn't. Returns `None` if that has yet to be decided.
+    pub fn verdict(&self, node: &NodeId, id: &str) -> Option<Option<KeepReason>> {
+        self.reasons.get(node)?.get(id).copied()
+    }
 }
 
 /// A full measurement of a node that the user has requested.
@@ -144,7 +154,12 @@ impl Storage {
         let reclaimable = self.images.by_node.iter().filter_map(|(node, listing)| {
             Some((node.clone(), rules.reclaimable(listing.as_ref().ok()?)?))
         });
+        let reasons = self.disk_measurements.keys().map(|node| {
+            let images = self.images.on(node).unwrap_or_default().iter();
+            (node.clone(), images.map(|image| (image.id.clone(), rules.reason(image))).collect())
+        });
         let overview = ImageOverview {
+            reasons: reasons.collect(),
             images: rules.summarize(&self.images.by_node),
             reclaimable: reclaimable.collect(),
             missing_specs: rules.missing_specs().cloned(),

@@ -179,6 +179,7 @@ impl Workspace<'_> {
             ActionKind::Back | ActionKind::LastView if self.multi_cluster.active.is_some() => {
                 self.multi_cluster.active = None
             }
+            ActionKind::Back if self.screens.preview.cancel_measurement(self.cluster) => {}
             ActionKind::Back => self.go_back(),
             ActionKind::LastView => self.screens.go_to_last_view(self.cluster),
 
@@ -227,9 +228,14 @@ impl Workspace<'_> {
             ActionKind::MeasureVolumes if self.screens.view == View::Volumes => {
                 self.cluster.measure_volumes();
             }
+            ActionKind::MeasureVolumes if self.screens.preview.measure_disk(self.cluster) => {}
+            ActionKind::MeasureVolumes if self.screens.view == View::Nodes => {
+                self.show_disk(selection)
+            }
             ActionKind::MeasureVolumes => {
                 self.cluster.show_toast("Open :volumes to measure volumes.");
             }
+            ActionKind::Disk => self.show_disk(selection),
 
             // Operations on tasks and volumes
             ActionKind::Shell => {
@@ -448,7 +454,7 @@ impl Workspace<'_> {
         let prompt = match preview.tab() {
             _ if !preview.is_zoomed => LinePrompt::filter(self.filter_text()),
             Tab::Charts => return self.cluster.show_toast("Charts have no text to search."),
-            Tab::Errors | Tab::Settings | Tab::Changes | Tab::Summary => {
+            Tab::Errors | Tab::Settings | Tab::Changes | Tab::Summary | Tab::Tasks | Tab::Disk => {
                 LinePrompt::page_search(&preview.search.filter.text)
             }
             // The preview has only the latest lines, so a search continues in the whole log.
@@ -465,8 +471,8 @@ impl Workspace<'_> {
 
     /// Switches the preview's tab, or shows the preview if it is hidden.
     fn step_preview_tab(&mut self, delta: isize) {
-        if self.screens.previewed_list() != Some(View::Services) {
-            self.cluster.show_toast("Only the preview of a service has tabs.");
+        if !matches!(self.screens.previewed_list(), Some(View::Services | View::Nodes)) {
+            self.cluster.show_toast("Only the previews of a service and of a node have tabs.");
         } else if !std::mem::take(&mut self.screens.preview.is_hidden) {
             self.screens.preview.step_tab(delta, self.cluster.now());
         }

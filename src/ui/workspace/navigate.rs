@@ -5,8 +5,8 @@ use skep_session::Command;
 
 use crate::{
     actions::{ActionKind, views::View},
-    popup::{Page, PageKind, Popup},
-    screen::tasks::TaskScope,
+    popup::{Page, PageKind, Popup, disk_items::DiskItems},
+    screen::{preview::Tab, tasks::TaskScope},
     workspace::Workspace,
 };
 
@@ -77,7 +77,24 @@ impl Workspace<'_> {
         self.go_to(View::Containers);
     }
 
+    /// Opens the Disk tab of the selected node, or else of the node under the cursor in Nodes.
+    pub(crate) fn show_disk(&mut self, selection: &[Subject]) {
+        match selection {
+            [node @ Subject::Node(_)] if self.screens.view != View::Nodes => self.show_object(node),
+            _ => self.go_to(View::Nodes),
+        }
+        self.screens.preview.is_hidden = false;
+        self.screens.preview.select_tab(Tab::Disk, self.cluster.now());
+    }
+
     pub(crate) fn drill_down(&mut self) {
+        if let Some(node) = self.screens.preview.disk_node() {
+            return match DiskItems::new(node, self.cluster) {
+                Some(items) => self.popups.push(Popup::DiskItems(Box::new(items))),
+                None => self.cluster.show_toast("The disk has not been measured yet."),
+            };
+        }
+
         match self.view_state().subject() {
             Some(Subject::Service(id)) => self.open_tasks(TaskScope::Service(id)),
             Some(Subject::Node(id)) => self.open_tasks(TaskScope::Node(id)),

@@ -85,6 +85,10 @@ impl Workspace<'_> {
             | Event::ReadBack(..)
             | Event::StackRemains(..) => {}
             Event::EvidenceCost(pause) => self.cluster.pause_follow_ups(pause),
+            Event::OtherContainers(node, samples) => {
+                let now = self.cluster.manager_now();
+                self.cluster.model.other_containers.record(node, samples, now);
+            }
             Event::Containers(node, containers) => {
                 let containers =
                     containers.map(|containers| (containers.items, containers.gaps.count));

@@ -1,12 +1,17 @@
 //! The summaries that the preview shows for objects without a log. They always mask credentials.
 
+use std::cmp::Reverse;
+
 use ratatui::text::{Line, Span};
 use serde_json::Value;
 use skep_base::{
     sort::SharedSort,
     text::{format_bytes, format_cpus},
 };
-use skep_cluster::{Node, ServiceId, StatePart, Subject, Task, usage::Metric};
+use skep_cluster::{
+    Node, ServiceId, StatePart, Subject, Task,
+    usage::{Measurement, Metric, Sample},
+};
 use skep_config::Slot;
 
 use crate::{
@@ -25,6 +30,8 @@ const MAX_SUBJECTS: usize = 20;
 const MIN_DETAIL_WIDTH: usize = 20;
 /// The width of a row's glyph and of the gaps around its name.
 const ROW_OVERHEAD: usize = 4;
+/// The width of the CPU and the memory, with the gaps after them.
+const USAGE_WIDTH: usize = 14;
 
 /// The masked lines of a config, or the reason that they can't be shown.
 pub(crate) type ConfigContent = Result<Vec<String>, String>;
@@ -35,11 +42,20 @@ struct NamedRow {
     slot: Slot,
     name: String,
     detail: String,
+    /// The CPU and the memory, as far as they are known.
+    usage: Sample,
 }
 
 /// Returns a sort key that puts the rows in trouble first.
 fn urgency(slot: Slot) -> (bool, bool) {
     (slot != Slot::Critical, slot != Slot::Warn)
+}
+
+/// Returns a sort key that puts the heaviest row first. Nearly idle rows keep their order, because
+/// only the memory decides among them.
+fn weight(usage: &Sample) -> Reverse<[u64; 2]> {
+    let value = |metric| usage.get(metric).unwrap_or(0.0) as u64;
+    Reverse([value(Metric::Cpu) / 5, value(Metric::Memory)])
 }
 
 /// Returns true if `subject` has a summary.
@@ -89,8 +105,8 @@ impl PageBuilder<'_> {
         self.problems(subject);
         match subject {
             Subject::Node(id) => store.node(id).into_iter().for_each(|node| {
-                self.load(node);
                 self.tasks_on(node);
+                self.reservations(node);
             }),
             Subject::Volume(name) => {
                 let volume = store.relations().volume(name);
@@ -109,27 +125,67 @@ impl PageBuilder<'_> {
         }
     }
 
-    /// Adds a line with what the node's tasks use and reserve.
-    fn load(&mut self, node: &Node) {
-        let model = &self.cluster.model;
-        let tally = model.store().node_tally(&node.id);
-        let used = |metric: Metric| {
-            let total = model.store().usage_of(&Subject::Node(node.id.clone()), metric, model.now);
-            let value = total.measurement.current();
-            value.map(|value| format!("{} used, ", metric.format(value))).unwrap_or_default()
-        };
-
-        if model.store().tasks_known() {
+    /// Adds a line with what the node's tasks reserve.
+    fn reservations(&mut self, node: &Node) {
+        let store = self.cluster.model.store();
+        let tally = store.node_tally(&node.id);
+        if store.tasks_known() {
             self.note(&format!(
-                "CPU {}{} of {} reserved · memory {}{} of {} reserved",
-                used(Metric::Cpu),
+                "Reserved: {} of {} CPUs, {} of {}",
                 format_cpus(tally.nano_cpus),
                 format_cpus(node.nano_cpus),
-                used(Metric::Memory),
                 format_bytes(tally.memory),
                 format_bytes(node.memory),
             ));
         }
+    }
+
+    /// Returns a row for each running container outside Swarm, and one for the rest of the host.
+    fn rows_outside_swarm(&self, node: &Node) -> Vec<NamedRow> {
+        let model = &self.cluster.model;
+        let Some(containers) = model.other_containers.on(&node.id, model.now) else {
+            return Vec::new();
+        };
+        let row = |name: &str, detail: &str, usage| NamedRow {
+            glyph: " ",
+            slot: Slot::Dim,
+            name: name.to_owned(),
+            detail: detail.to_owned(),
+            usage,
+        };
+        let mut rows = Vec::from_iter(
+            containers.iter().map(|(name, usage)| row(name, "container outside Swarm", *usage)),
+        );
+
+        let store = model.store();
+        let Some(host) = store.usage().host(&node.id).filter(|host| host.is_live(model.now)) else {
+            return rows;
+        };
+        // A part whose usage is unknown would make the rest look larger than it is.
+        let rest = |metric: Metric| {
+            let tasks = match store
+                .usage_of(&Subject::Node(node.id.clone()), metric, model.now)
+                .measurement
+            {
+                Measurement::NotRunning => 0.0,
+                Measurement::Complete(sum) => sum,
+                Measurement::Unknown | Measurement::Stale(_) | Measurement::Partial(_) => {
+                    return None;
+                }
+            };
+            let others: f64 =
+                containers.iter().map(|(_, usage)| usage.get(metric)).sum::<Option<_>>()?;
+            let capacity = metric
+                .amount(host.machine.cpus?.saturating_mul(1_000_000_000), host.machine.memory?)?;
+            Some((host.share(metric)? * capacity - tasks - others).max(0.0))
+        };
+        let usage = Sample::default()
+            .with(Metric::Cpu, rest(Metric::Cpu))
+            .with(Metric::Memory, rest(Metric::Memory));
+        if usage != Sample::default() {
+            rows.push(row("Outside Docker", "the host's other processes", usage));
+        }
+        rows
     }
 
     fn tasks_on(&mut self, node: &Node) {
@@ -138,6 +194,13 @@ impl PageBuilder<'_> {
         }
 
         let store = self.cluster.model.store();
+        let usage_of = |task: &Task| {
+            let usage = store
+                .usage()
+                .task(&task.id)
+                .filter(|usage| usage.is_current(self.cluster.model.now));
+            usage.map(|usage| usage.latest).unwrap_or_default()
+        };
         let row = |task: &Task| {
             let global = store.service(&task.service).filter(|service| service.mode.is_global());
             let age = self.cluster.model.age(task.since);
@@ -147,27 +210,33 @@ impl PageBuilder<'_> {
                 slot: if slot == Slot::Ok { Slot::Dim } else { slot },
                 name: global.map_or_else(|| store.task_name(task), |s| s.name.to_string()),
                 detail: format!("{} {age:>4}  {}", tasks::state_label(task, store), task.reason()),
+                usage: usage_of(task),
             }
         };
 
         let mut tasks = Vec::from_iter(store.tasks_on(&node.id).filter(|task| task.is_live()));
         let count = tasks.len();
-        if count == 0 {
-            self.note("No tasks run on this node.");
-        }
 
         // This runs for every frame, so only the tasks that will be listed are formatted.
         if count > MAX_ROWS {
             let ranks = &self.cluster.model.order.service_ranks;
             let key = |task: &Task| {
-                (urgency(tasks::slot(task, store)), ranks.get(&task.service), task.slot)
+                (
+                    urgency(tasks::slot(task, store)),
+                    weight(&usage_of(task)),
+                    ranks.get(&task.service),
+                    task.slot,
+                )
             };
             let mut ranked = Vec::from_iter(tasks.iter().map(|task| (key(task), *task)));
             ranked.select_nth_unstable_by_key(MAX_ROWS, |(key, _)| *key);
             tasks = ranked[..MAX_ROWS].iter().map(|(_, task)| *task).collect();
         }
-        let rows = tasks.into_iter().map(row).collect();
+        let rows = tasks.into_iter().map(row).chain(self.rows_outside_swarm(node)).collect();
         self.named_rows(rows);
+        if count == 0 {
+            self.note("No tasks run on this node.");
+        }
         self.note_omitted(count, MAX_ROWS);
     }
 
@@ -184,36 +253,57 @@ impl PageBuilder<'_> {
         let rows = services.map(|service| {
             let (glyph, slot) = services::health(service, model).glyph_and_color();
             let detail = services::replicas(service, model);
-            NamedRow { glyph, slot, name: service.name.to_string(), detail }
+            NamedRow {
+                glyph,
+                slot,
+                name: service.name.to_string(),
+                detail,
+                usage: Sample::default(),
+            }
         });
         self.named_rows(rows.collect());
     }
 
-    /// Adds one line for each row, with those in trouble first.
+    /// Adds one line for each row, with those in trouble first, and then the heaviest.
     fn named_rows(&mut self, mut rows: Vec<NamedRow>) {
         rows.shared_sort_by(|a, b| {
-            urgency(a.slot).cmp(&urgency(b.slot)).then_with(|| natural_cmp(&a.name, &b.name))
+            let rank = |row: &NamedRow| (urgency(row.slot), weight(&row.usage));
+            rank(a).cmp(&rank(b)).then_with(|| natural_cmp(&a.name, &b.name))
         });
         let count = rows.len();
         rows.truncate(MAX_ROWS);
+        let has_usage = rows.iter().any(|row| row.usage != Sample::default());
+        let overhead = ROW_OVERHEAD + if has_usage { USAGE_WIDTH } else { 0 };
 
         let names = Vec::from_iter(rows.iter().map(|row| text::clean(&row.name).into_owned()));
         let names = Vec::from_iter(names.iter().map(String::as_str));
         let details = rows.iter().map(|row| text::width(row.detail.trim_end()));
-        let reserved = details.max().unwrap_or(0).min(MIN_DETAIL_WIDTH) + ROW_OVERHEAD;
+        let reserved = details.max().unwrap_or(0).min(MIN_DETAIL_WIDTH) + overhead;
         let max_width = self.width.saturating_sub(reserved).max(self.width / 2);
         let names = self.cluster.model.names.fit_all(NameKind::Object, &names, max_width);
         let name_width = names.iter().map(|name| text::width(name)).max().unwrap_or(0);
-        let detail_width = self.width.saturating_sub(name_width + ROW_OVERHEAD);
+        let detail_width = self.width.saturating_sub(name_width + overhead);
+        let usage_text = |cpu: &str, memory: &str| {
+            if has_usage { format!("{cpu:>5}  {memory:>5}  ") } else { String::new() }
+        };
+        if has_usage {
+            let unit = text::truncate("(100% is one core)", detail_width);
+            let heading = format!("  {:name_width$}  {}{unit}", "", usage_text("CPU", "MEM"));
+            self.lines.push(Line::styled(heading, self.cluster.style(Slot::Dim)));
+        }
 
         for (row, name) in rows.iter().zip(&names) {
             let padding = " ".repeat(name_width - text::width(name));
             let detail =
                 text::truncate(text::clean(&row.detail).trim_end(), detail_width).into_owned();
+            let [cpu, memory] = [Metric::Cpu, Metric::Memory].map(|metric| {
+                row.usage.get(metric).map_or_else(|| "?".to_owned(), |value| metric.format(value))
+            });
             let name_slot = if row.slot == Slot::Dim { Slot::Text } else { row.slot };
             self.lines.push(Line::from(vec![
                 Span::styled(format!("{} ", row.glyph), self.cluster.style(row.slot)),
                 Span::styled(format!("{name}{padding}  "), self.cluster.style(name_slot)),
+                Span::styled(usage_text(&cpu, &memory), self.cluster.style(Slot::Text)),
                 Span::styled(detail, self.cluster.style(row.slot)),
             ]));
         }

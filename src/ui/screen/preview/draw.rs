@@ -22,8 +22,8 @@ use crate::{
     widget::text,
 };
 
-/// The width of the borders and of all tabs in the title.
-const TABS_WIDTH: usize = 46;
+/// The width of the borders and the gaps in a title with tabs.
+const TITLE_CHROME_WIDTH: usize = 4;
 /// The width that a name keeps in the title, even if a tab is cut off for it.
 const MIN_NAME_WIDTH: usize = 16;
 /// How long the status mentions that lines were skipped.
@@ -49,17 +49,17 @@ impl Preview {
         let body = inner.inner(margin);
         let width = body.width.into();
         let mut status = match (self.tab(), self.service(cluster)) {
-            (Tab::Summary, _) => {
+            (Tab::Summary | Tab::Tasks, _) => {
                 let content = self.config.as_ref().map(|config| &config.content);
                 let lines = summary::lines(cluster, &self.subjects, content, width);
                 self.draw_text(cluster, lines, frame, body)
             }
-            (Tab::Logs, _) | (_, None) => self.draw_log(cluster, frame, body),
-            (Tab::Charts, Some(service)) => {
-                let subject = Subject::Service(service.id.clone());
-                let charted = charts::Charted::new(&subject, self.traffic.as_ref(), cluster);
+            (Tab::Disk, _) => self.draw_disk(cluster, frame, body),
+            (Tab::Charts, _) => {
+                let charted = charts::Charted::new(&self.subjects[0], self.traffic.as_ref(), cluster);
                 charts::draw(cluster, charted, frame, inner)
             }
+            (Tab::Logs, _) | (_, None) => self.draw_log(cluster, frame, body),
             (Tab::Errors, _) => {
                 self.draw_text(cluster, self.errors.brief_lines(cluster, width), frame, body)
             }
@@ -77,7 +77,7 @@ impl Preview {
             ),
         };
         // A summary stays current without reading anything.
-        if self.is_paused && self.tab() != Tab::Summary {
+        if self.is_paused && !matches!(self.tab(), Tab::Summary | Tab::Tasks | Tab::Disk) {
             let label =
                 if cluster.model.is_paused() { " PAUSED " } else { " PAUSED: press any key " };
             status = Line::styled(label, cluster.style(Slot::Banner));
@@ -107,7 +107,7 @@ impl Preview {
             (
                 " ",
                 usize::from(area.width)
-                    .saturating_sub(TABS_WIDTH + marks_width)
+                    .saturating_sub(self.tabs_width() + marks_width)
                     .max(MIN_NAME_WIDTH),
             )
         } else {
@@ -119,18 +119,30 @@ impl Preview {
         if !self.has_tabs() {
             return title;
         }
-        self.tab_areas.set(Tab::ALL.map(|tab| {
+        let mut tab_areas = <[Rect; Tab::OF_SERVICE.len()]>::default();
+        for (&tab, tab_area) in self.tabs().iter().zip(&mut tab_areas) {
             let label = if tab == self.tab() {
                 Span::styled(format!("[{}]", tab.name()), cluster.style(Slot::Focus))
             } else {
                 Span::styled(format!(" {} ", tab.name()), cluster.style(Slot::Dim))
             };
-            let tab_area =
+            *tab_area =
                 Rect::new(area.x + 1 + title.width() as u16, area.y, label.width() as u16, 1);
             title.push_span(label);
-            tab_area
-        }));
+        }
+        self.tab_areas.set(tab_areas);
         title
+    }
+
+    /// Returns the width of all of the title except the name.
+    fn tabs_width(&self) -> usize {
+        TITLE_CHROME_WIDTH + self.tabs().iter().map(|tab| tab.name().len() + 2).sum::<usize>()
+    }
+
+    fn draw_disk(&self, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) -> Line<'static> {
+        let Some(disk) = &self.disk else { return Line::default() };
+        let hidden = self.draw_text(cluster, disk.lines(cluster, area.width.into()), frame, area);
+        if hidden.width() > 0 { hidden } else { disk.status(cluster) }
     }
 
     /// Returns the words before the name in the title of a preview without tabs.

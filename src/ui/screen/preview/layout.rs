@@ -5,7 +5,10 @@ use skep_cluster::Subject;
 
 use crate::{
     actions::views::View,
-    screen::{preview::Preview, registry::Screens},
+    screen::{
+        preview::{Preview, Tab},
+        registry::Screens,
+    },
     state::cluster::Cluster,
 };
 
@@ -13,6 +16,8 @@ use crate::{
 const LIST_CHROME_HEIGHT: usize = 3;
 /// The share of the height that a long list takes.
 const MAX_LIST_PERCENT: usize = 65;
+/// The rows of the Disk tab, including its borders.
+const DISK_TAB_HEIGHT: usize = 10;
 /// The smallest area that has room for a list and the preview.
 const MIN_SHARED_HEIGHT: u16 = 12;
 
@@ -75,7 +80,11 @@ impl Preview {
             return (area, None);
         }
 
-        let max_height = usize::from(area.height) * MAX_LIST_PERCENT / 100;
+        let mut max_height = usize::from(area.height) * MAX_LIST_PERCENT / 100;
+        if self.tab() == Tab::Disk {
+            let remaining = usize::from(area.height).saturating_sub(DISK_TAB_HEIGHT);
+            max_height = max_height.min(remaining.max(2 * LIST_CHROME_HEIGHT));
+        }
         let height = (rows + LIST_CHROME_HEIGHT).min(max_height) as u16;
         (
             Rect { height, ..area },

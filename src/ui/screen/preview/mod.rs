@@ -4,6 +4,7 @@
 //! therefore masks credentials and limits what it reads.
 
 pub(crate) mod config;
+mod disk;
 mod draw;
 mod layout;
 mod log;
@@ -14,7 +15,8 @@ use std::{cell::Cell, time::Duration};
 use ratatui::layout::Rect;
 use skep_base::sort::SharedSort;
 use skep_cluster::{
-    Service, Subject, Timestamp, logs::SourceError, spec::SpecVersion, usage::USAGE_HISTORY_LEN,
+    NodeId, Service, Subject, Timestamp, logs::SourceError, spec::SpecVersion,
+    usage::USAGE_HISTORY_LEN,
 };
 use skep_session::{Command, Event, Token};
 use skep_triage::{
@@ -29,6 +31,7 @@ use crate::{
         errors::Errors,
         preview::{
             config::PreviewedConfig,
+            disk::DiskTab,
             log::PreviewLog,
             rollout::{FIGURES_PERIOD, Rollout},
         },
@@ -52,10 +55,15 @@ pub(crate) enum Tab {
     Changes,
     /// The only tab of an object that has no log.
     Summary,
+    /// The tasks and other containers of a node.
+    Tasks,
+    Disk,
 }
 
 impl Tab {
-    const ALL: [Self; 5] = [Self::Logs, Self::Errors, Self::Charts, Self::Settings, Self::Changes];
+    const OF_SERVICE: [Self; 5] =
+        [Self::Logs, Self::Errors, Self::Charts, Self::Settings, Self::Changes];
+    const OF_NODE: [Self; 3] = [Self::Tasks, Self::Disk, Self::Charts];
 
     fn name(self) -> &'static str {
         match self {
@@ -65,6 +73,8 @@ impl Tab {
             Self::Settings => "Settings",
             Self::Changes => "Changes",
             Self::Summary => "Summary",
+            Self::Tasks => "Tasks",
+            Self::Disk => "Disk",
         }
     }
 }
@@ -75,8 +85,10 @@ pub(crate) struct Preview {
     pub is_hidden: bool,
     /// Whether the preview covers its list. The navigation keys then scroll the preview.
     pub is_zoomed: bool,
-    /// The tab for services. Other objects have only a log or a summary.
+    /// The tab for services.
     service_tab: Tab,
+    /// The tab for nodes, once the user has chosen one. Other objects have no tabs.
+    node_tab: Option<Tab>,
     /// The object under the cursor, or the marked objects.
     subjects: Vec<Subject>,
     /// When the subject or the tab will have been shown for long enough to read its data.
@@ -86,7 +98,7 @@ pub(crate) struct Preview {
     /// Whether reading has stopped, because the user is away or has paused the display.
     is_paused: bool,
     /// The area of each tab's name in the last frame.
-    tab_areas: Cell<[Rect; Tab::ALL.len()]>,
+    tab_areas: Cell<[Rect; Tab::OF_SERVICE.len()]>,
     /// The area of the preview in the last frame.
     pub area: Cell<Rect>,
     scroll: Scroll,
@@ -95,6 +107,7 @@ pub(crate) struct Preview {
     log: Option<PreviewLog>,
     rollout: Option<Rollout>,
     config: Option<PreviewedConfig>,
+    disk: Option<DiskTab>,
     errors: Errors,
     /// The requests of the service, while something shows them.
     pub traffic: Option<SiteTraffic>,
@@ -107,8 +120,17 @@ pub(crate) struct Preview {
 }
 
 impl Preview {
+    /// Returns the tabs of the previewed object.
+    fn tabs(&self) -> &'static [Tab] {
+        match self.subjects[..] {
+            [Subject::Service(_)] => &Tab::OF_SERVICE,
+            [Subject::Node(_)] => &Tab::OF_NODE,
+            _ => &[],
+        }
+    }
+
     pub fn has_tabs(&self) -> bool {
-        matches!(self.subjects[..], [Subject::Service(_)])
+        !self.tabs().is_empty()
     }
 
     pub fn contains(&self, x: u16, y: u16) -> bool {
@@ -116,32 +138,65 @@ impl Preview {
     }
 
     pub fn tab(&self) -> Tab {
-        match self.subjects.first() {
-            _ if self.has_tabs() => self.service_tab,
-            Some(subject) if summary::exists_for(subject) => Tab::Summary,
+        match &self.subjects[..] {
+            [Subject::Service(_)] => self.service_tab,
+            [Subject::Node(_)] => self.node_tab.unwrap_or(Tab::Tasks),
+            [subject, ..] if summary::exists_for(subject) => Tab::Summary,
             _ => Tab::Logs,
         }
     }
 
     /// Moves by `delta` tabs, wrapping around.
     pub fn step_tab(&mut self, delta: isize, now: Timestamp) {
-        let index = (self.service_tab as isize + delta).rem_euclid(Tab::ALL.len() as isize);
-        self.select_tab(Tab::ALL[index as usize], now);
+        let tabs = self.tabs();
+        if let Some(index) = tabs.iter().position(|tab| *tab == self.tab()) {
+            let index = (index as isize + delta).rem_euclid(tabs.len() as isize);
+            self.select_tab(tabs[index.unsigned_abs()], now);
+        }
     }
 
     pub fn select_tab(&mut self, tab: Tab, now: Timestamp) {
-        self.service_tab = tab;
+        let is_for_node =
+            if tab == Tab::Charts { self.node().is_some() } else { Tab::OF_NODE.contains(&tab) };
+        if is_for_node {
+            self.node_tab = Some(tab);
+        } else {
+            self.service_tab = tab;
+        }
         self.reset_position();
         self.settles_at = Some(now.saturating_add(SETTLE_TIME));
     }
 
     /// Selects the tab whose name is at the given position. Returns false if there is none.
     pub fn click(&mut self, x: u16, y: u16, now: Timestamp) -> bool {
-        let clicked = self.tab_areas.get().iter().position(|area| area.contains((x, y).into()));
-        let clicked = clicked.filter(|_| self.has_tabs() && !self.lacks_room.get());
-        clicked
-            .inspect(|index| self.step_tab(*index as isize - self.service_tab as isize, now))
-            .is_some()
+        let mut tabs = self.tabs().iter().zip(self.tab_areas.get());
+        match tabs.find(|(_, area)| area.contains((x, y).into())) {
+            Some((tab, _)) if !self.lacks_room.get() => {
+                self.select_tab(*tab, now);
+                true
+            }
+            _ => false,
+        }
+    }
+
+    fn node(&self) -> Option<&NodeId> {
+        let [Subject::Node(id)] = &self.subjects[..] else { return None };
+        Some(id)
+    }
+
+    /// Returns the node whose Disk tab is on screen.
+    pub fn disk_node(&self) -> Option<&NodeId> {
+        if self.tab() == Tab::Disk && !self.lacks_room.get() { self.node() } else { None }
+    }
+
+    /// Measures the node of the Disk tab again. Returns false if that tab is not open.
+    pub fn measure_disk(&mut self, cluster: &mut Cluster) -> bool {
+        self.disk.as_mut().map(|disk| disk.measure(cluster)).is_some()
+    }
+
+    /// Cancels the Disk tab's measurement. Returns false if none is in progress.
+    pub fn cancel_measurement(&mut self, cluster: &mut Cluster) -> bool {
+        self.disk.as_mut().is_some_and(|disk| disk.cancel(cluster))
     }
 
     /// Returns the widget that the wheel scrolls, as do the keys while the preview is zoomed.
@@ -180,12 +235,15 @@ impl Preview {
 
     /// Returns true if the access logs should be read as often as for the Sites view.
     pub fn needs_fresh_traffic(&self) -> bool {
-        !self.is_paused && (self.shows_rollout() || self.tab() == Tab::Charts)
+        !self.is_paused
+            && (self.shows_rollout() || self.tab() == Tab::Charts && self.node().is_none())
     }
 
-    /// Returns the object whose usage the preview charts.
+    /// Returns the object whose usage the preview shows.
     pub fn sampled_subject(&self) -> Option<Subject> {
-        let is_charted = self.tab() == Tab::Charts && self.settles_at.is_none() && !self.is_paused;
+        let is_charted = matches!(self.tab(), Tab::Charts | Tab::Tasks)
+            && self.settles_at.is_none()
+            && !self.is_paused;
         self.subjects.first().filter(|_| is_charted).cloned()
     }
 
@@ -223,6 +281,10 @@ impl Preview {
         }
         if may_start {
             self.update_service(cluster);
+            self.update_node(cluster);
+        }
+        if self.disk_node().is_none() {
+            self.close_disk_tab(cluster);
         }
         if let [Subject::Config(id)] = &self.subjects[..]
             && may_start
@@ -239,6 +301,7 @@ impl Preview {
         if let Some(rollout) = self.rollout.take() {
             rollout.stop(cluster);
         }
+        self.close_disk_tab(cluster);
         // Keys must not act on another object that has slipped under the hidden cursor.
         let subject = subjects.first();
         let is_same_list = subject.map(Subject::kind) == self.subjects.first().map(Subject::kind);
@@ -251,6 +314,26 @@ impl Preview {
         self.specs_request = None;
         self.settles_at = subject.is_some().then(|| cluster.now().saturating_add(SETTLE_TIME));
         self.subjects = subjects;
+    }
+
+    /// Updates the data that only a node has.
+    fn update_node(&mut self, cluster: &mut Cluster) {
+        let Some(node) = self.node().cloned() else { return };
+        let is_connected =
+            cluster.model.node_status(&node).is_some_and(|status| status.access.is_connected());
+        if self.tab() == Tab::Disk {
+            self.disk.get_or_insert_with(|| DiskTab::open(&node, cluster)).update(cluster);
+        } else if self.tab() == Tab::Tasks && is_connected {
+            let now = cluster.manager_now();
+            let request = cluster.model.other_containers.request(&node, now);
+            cluster.send_commands(request);
+        }
+    }
+
+    fn close_disk_tab(&mut self, cluster: &mut Cluster) {
+        if let Some(mut disk) = self.disk.take() {
+            disk.cancel(cluster);
+        }
     }
 
     /// Updates the data that only a service has.

@@ -499,6 +499,7 @@ pub(crate) fn action_for(remedy: Remedy) -> Option<ActionKind> {
         Remedy::Node => ActionKind::GoTo(View::Nodes),
         Remedy::Events => ActionKind::GoTo(View::Events),
         Remedy::NodeLogs => ActionKind::NodeLogs,
+        Remedy::Disk => ActionKind::Disk,
         Remedy::Prune => ActionKind::Prune,
         Remedy::CheckNetwork => ActionKind::CheckNetwork,
         Remedy::Manual => return None,
