@@ -3,12 +3,12 @@
 use std::{io, path::PathBuf};
 
 use serde_json::{Value, json};
-use skep_base::text::sanitize_json;
+use skep_base::text::{sanitize_json, shell_quote};
 use skep_cluster::AuditResult;
 use skep_state::{DISK, append_lines};
 
 use super::plan::{
-    PluginPlan, ShellPlan, Step, SwarmChange, Target,
+    HostShellPlan, PluginPlan, ShellPlan, Step, SwarmChange, Target,
     cleanup::{Removal, StoredObject},
 };
 use crate::spec::StackObject;
@@ -90,6 +90,14 @@ impl From<&ShellPlan> for AuditRecord {
             Some(image) => record.with("debug_image", image.as_str()),
             None => record,
         }
+    }
+}
+
+impl From<&HostShellPlan> for AuditRecord {
+    fn from(shell: &HostShellPlan) -> Self {
+        Self::new("node shell", format!("ssh {}", shell_quote(&shell.host)))
+            .with("node", shell.host.as_str())
+            .with("node_id", shell.node.as_str())
     }
 }
 

@@ -55,7 +55,7 @@ pub use logs::{LogDecodeError, LogFrame, LogReader, LogRequest, LogStream, Outpu
 pub use membership::Membership;
 pub use node::{
     ArchiveStream, AttributeScan, ContainerCounters, ContainerNetwork, HELPER_MOUNT, HelperOutput,
-    NodeInfo, is_portable_attribute,
+    HostShell, HostTerminal, NodeInfo, is_portable_attribute,
 };
 pub use node::{
     journal::{JournalKind, open_journal},

@@ -86,3 +86,37 @@ pub fn backup() {
     let detail = format!("{:.1} MiB / {:.1} MiB", large.peak_memory, small.peak_memory);
     print_row("memory for 1 GiB / for 64 MiB", large.peak_memory / small.peak_memory, &detail);
 }
+
+/// Compares the listing of a directory of 100,000 files with `ssh ls -l`.
+pub fn listing() {
+    const FILES: usize = 100_000;
+    let Ok(host) = std::env::var("SKEP_BENCH_SSH") else {
+        return println!("| listing | | skipped: set SKEP_BENCH_SSH to root@MANAGER |");
+    };
+    let directory = format!("$(docker volume inspect -f {{{{.Mountpoint}}}} {VOLUME})");
+    let timed = |mut command: Command| {
+        let started_at = Instant::now();
+        let output = command.output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        (started_at.elapsed(), String::from_utf8(output.stdout).unwrap())
+    };
+    timed(ssh(
+        &host,
+        &format!("! docker volume inspect {VOLUME} && docker volume create {VOLUME}"),
+    ));
+    // The sparse file takes no space, but an archive of the directory would contain all of it.
+    let fill = format!("seq 2 {FILES} | xargs touch && truncate -s 50G large");
+    timed(ssh(&host, &format!("cd {directory} && {fill}")));
+
+    let (_, node) = timed(ssh(&host, "docker info -f {{.Swarm.NodeID}}"));
+    let mut skep = skep_command();
+    skep.env("XDG_STATE_HOME", scratch_dir()).args(["-H", &format!("ssh://{host}")]);
+    skep.args(["volume", "files", VOLUME, "--node", node.trim()]);
+    let (ours, listing) = timed(skep);
+    let (baseline, _) = timed(ssh(&host, &format!("ls -ln {directory}")));
+    timed(ssh(&host, &format!("docker volume rm {VOLUME}")));
+
+    assert_eq!(listing.lines().count(), FILES + 2, "every file should follow the two headings");
+    let detail = format!("{ours:.1?} / {baseline:.1?}, each with its login");
+    print_row("list 100,000 files of 50 GB / `ssh ls -l`", ratio(ours, baseline), &detail);
+}

@@ -238,3 +238,20 @@ async fn plan_for_a_volume_offers_to_remove_the_stopped_container_that_blocks_it
     assert_eq!(audit_results(&live, "container", "backup"), ["sent", "taken"]);
     assert_eq!(audit_results(&live, "volume", "restic_cache"), ["sent", "taken"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_reports_the_shares_of_every_simulated_host() {
+    let (code, out, err) = skep(&["--demo=calm", "nodes", "--json"]).await;
+    assert_eq!(code, 0, "{err}");
+    let json: Value = serde_json::from_str(&out).unwrap();
+    let nodes = json["nodes"].as_array().unwrap();
+    assert_eq!(nodes.len(), 6);
+    for node in nodes {
+        for field in ["cpu_percent", "mem_percent", "disk_percent"] {
+            assert!(
+                node[field].as_f64().is_some_and(|share| (0.0..=100.0).contains(&share)),
+                "{node}"
+            );
+        }
+    }
+}

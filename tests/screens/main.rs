@@ -24,6 +24,7 @@ mod forwards;
 mod groups;
 mod habits;
 mod hostile;
+mod hosts;
 mod huge;
 mod images;
 mod keys;

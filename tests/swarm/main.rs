@@ -42,6 +42,7 @@ mod drain_restarts;
 mod drift_override;
 mod form;
 mod forward;
+mod host_tools;
 mod hostile;
 mod hosts;
 mod inventory;

@@ -2,9 +2,9 @@
 
 use super::{
     basics, calm, causes, chains, cleanup, compose, containers, crashes, differential,
-    drain_restarts, drift_override, form, forward, hostile, hosts, lab::Lab, log_search, logins,
-    logs, losses, maintenance, monitor, networks, node_reach, nodes, notation, objects, plans,
-    production, proxy, quorum, reach, registry, releases, rollouts, rotation, sent,
+    drain_restarts, drift_override, form, forward, host_tools, hostile, hosts, lab::Lab,
+    log_search, logins, logs, losses, maintenance, monitor, networks, node_reach, nodes, notation,
+    objects, plans, production, proxy, quorum, reach, registry, releases, rollouts, rotation, sent,
     service_commands, shell, stacks, swarm_page, tasks, triage, usage, versions, virtual_machine,
     volume_files, volumes, watching, wiring, writes,
 };
@@ -278,6 +278,11 @@ pub const REGULAR: &[Scenario] = &[
         "cleanup: only the named containers and volumes are removed",
         cleanup::removes_only_the_named_containers_and_volumes,
     ),
+    shared(
+        "node tools: the host is shown, and its disk is freed",
+        host_tools::shows_the_host_and_frees_its_disk,
+    ),
+    shared("node tools: a shell runs on the host", host_tools::opens_a_shell_on_a_node),
     shared("volumes: an image is copied between engines", volumes::image_reaches_other_engines),
     fresh(
         "volumes: a full disk, a cut connection and a killed skep lose nothing",

@@ -179,6 +179,11 @@ impl Connector {
         Some(self.0.ssh.as_ref()?.shell(command, SessionUse::Operation).await)
     }
 
+    /// Starts `command` with `sh` in a terminal on the remote host. Returns `None` without SSH.
+    pub(crate) async fn terminal(&self, command: &str) -> Option<Result<Process, SshError>> {
+        Some(self.ssh()?.terminal(command).await)
+    }
+
     /// Lets the remote host detect a lost connection for as long as the result is kept.
     ///
     /// The engine locks a container while it receives an upload. An sshd that has nothing to send

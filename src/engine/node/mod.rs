@@ -11,6 +11,7 @@ mod host_contents;
 mod host_metrics;
 mod host_paths;
 mod host_programs;
+mod host_shell;
 pub(super) mod journal;
 pub(super) mod log_file;
 mod proxy_files;
@@ -30,6 +31,7 @@ pub use self::{
     archive::ArchiveStream,
     attributes::{AttributeScan, is_portable_attribute},
     host_programs::HelperOutput,
+    host_shell::{HostShell, HostTerminal},
     stats::ContainerCounters,
     transfer::HELPER_MOUNT,
 };

@@ -159,6 +159,20 @@ impl Actor {
                     let _ = out.send(Event::Shell(token, Box::new(started))).await;
                 });
             }
+            Command::HostShell(token, approved, size) => {
+                let starter = starter.filter(|_| self.config.shell.is_some()).cloned();
+                let out = self.out.clone();
+                tokio::spawn(async move {
+                    let started = match &starter {
+                        Some(starter) => {
+                            starter.nodes.log_in(from_ref(&approved.plan().node)).await;
+                            starter.start_on_host(&approved, size).await
+                        }
+                        None => Err(ShellError::NotStarted("this cluster is read-only".into())),
+                    };
+                    let _ = out.send(Event::Shell(token, Box::new(started))).await;
+                });
+            }
 
             Command::LogIn(node) => self.log_in_to_node(node),
             Command::Reconnect => {
@@ -358,7 +372,7 @@ impl Actor {
                 let outcome = JobOutcome::NotStarted(format!("nothing was started: {reason}"));
                 self.out.send(Event::Job(token, JobEvent::Finished(outcome))).await?;
             }
-            Command::Shell(token, ..) => {
+            Command::Shell(token, ..) | Command::HostShell(token, ..) => {
                 let error = ShellError::Unreachable(reason.to_owned());
                 self.out.send(Event::Shell(token, Box::new(Err(error)))).await?;
             }

@@ -11,8 +11,8 @@ use skep_action::{
     follow::ResolvedOutcome,
     plan::{
         Approved, ApprovedForward, ApprovedProbes, ApprovedStack, ApprovedSwarmChange, Document,
-        ImageFacts, ImageQuery, PastDeploy, Plan, ReadBack, Recording, ResolvedImage,
-        ServiceHistory, ShellPlan, SwarmReport, Target,
+        HostShellPlan, ImageFacts, ImageQuery, PastDeploy, Plan, ReadBack, Recording,
+        ResolvedImage, ServiceHistory, ShellPlan, SwarmReport, Target,
         cleanup::{ApprovedCleanup, RemovalReport, RetainedImages},
         task::ApprovedTaskPlan,
     },
@@ -31,7 +31,7 @@ use skep_cluster::{
     volumes::Stay,
     wiring::{SocketCheck, SocketQuery},
 };
-use skep_engine::{DecodedList, JournalKind, LogFrame, connect::Transport};
+use skep_engine::{DecodedList, JournalKind, LogFrame, TerminalSize, connect::Transport};
 use skep_state::{DeployedFiles, Record};
 use skep_triage::{
     SuppressedProblem,
@@ -235,6 +235,8 @@ pub enum Command {
     ReadSockets { token: Token, queries: Vec<SocketQuery>, waits: bool },
     /// Starts an approved shell.
     Shell(Token, Box<Approved<ShellPlan>>, ShellIo),
+    /// Starts an approved shell on a node's host. The response is an [`Event::Shell`].
+    HostShell(Token, Approved<HostShellPlan>, TerminalSize),
     /// Starts a port forward.
     Forward(Token, Box<ApprovedForward>),
     /// Stops a port forward and closes its connections.

@@ -130,7 +130,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             kind: ActionKind::Shell,
             id: "shell",
             keys: &["!"],
-            description: "open a shell in the task's container, on any node",
+            description: "open a shell in the task's container, or on the node",
             footer: Some("shell"),
             contexts: VIEWS_AND_PAGES,
             requires: Task,

@@ -55,8 +55,8 @@ pub(crate) enum PendingOperation {
     },
     /// Lists the specs that the service or stack can be rolled back to.
     Rollback,
-    /// Hands the terminal to a shell.
-    Shell(Box<ShellPlan>),
+    /// Hands the terminal to a shell. One in a container has its plan, for a debug container.
+    Shell(Option<Box<ShellPlan>>),
     /// Plans a prune of these nodes.
     Prune(PruneRequest),
     /// Lists the containers and volumes that can be added to a prune.

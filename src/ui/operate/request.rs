@@ -59,6 +59,7 @@ impl Operator<'_> {
             OperatorRequest::StartForward(approved) => self.start_forward(approved),
             OperatorRequest::StartProbe(approved) => self.start_probe(approved),
             OperatorRequest::StartShell(approved) => self.start_shell(approved),
+            OperatorRequest::StartHostShell(approved) => self.start_host_shell(approved),
             OperatorRequest::StartTask(confirmed) => self.refresh_for_task(confirmed),
 
             OperatorRequest::CancelRead => self.pending.read = None,

@@ -1,6 +1,6 @@
-//! Opens a shell in a task's container: hands over the terminal and reports the result.
+//! Opens a shell in a task's container or on a node: hands over the terminal and reports the result.
 
-use skep_action::plan::{Approved, Confirmation, ShellPlan};
+use skep_action::plan::{Approved, Confirmation, HostShellPlan, ShellPlan};
 use skep_cluster::Subject;
 use skep_session::{
     Token,
@@ -24,12 +24,24 @@ impl Operator<'_> {
         };
         let model = &self.cluster.model;
         let store = self.cluster.model.live();
+        if let Some(Subject::Node(id)) = &subject
+            && let Some(node) = store.node(id)
+        {
+            let plan = HostShellPlan::new(grant, node, store);
+            return match plan.clone().approve(grant, &Confirmation::Yes) {
+                Ok(approved) => self.start_host_shell(approved),
+                Err(_) => self.review(plan, None),
+            };
+        }
+
         // The plan explains why a task that is not running has no shell.
         let task = subject.and_then(|subject| {
             model.shell_task(&subject).or_else(|| store.task(&model.task_of(&subject)?))
         });
         let Some(task) = task else {
-            return self.cluster.show_toast("Select a running service or task to open a shell.");
+            return self
+                .cluster
+                .show_toast("Select a node, or a running service or task, to open a shell.");
         };
         match ShellPlan::new(grant, task, Vec::new(), store) {
             Ok(plan) => match plan.clone().approve(grant, &Confirmation::Yes) {
@@ -43,8 +55,15 @@ impl Operator<'_> {
     pub(crate) fn start_shell(&mut self, approved: Approved<ShellPlan>) {
         let plan = approved.plan().clone();
         let description = format!("a shell in {} on {}", plan.name, plan.host);
-        let token = self.wait("Starting", description, PendingOperation::Shell(Box::new(plan)));
+        let token =
+            self.wait("Starting", description, PendingOperation::Shell(Some(Box::new(plan))));
         self.cluster.effects.push(Effect::Shell(self.cluster.no, token, Box::new(approved)));
+    }
+
+    pub(crate) fn start_host_shell(&mut self, approved: Approved<HostShellPlan>) {
+        let description = format!("a shell on {}", approved.plan().host);
+        let token = self.wait("Starting", description, PendingOperation::Shell(None));
+        self.cluster.effects.push(Effect::HostShell(self.cluster.no, token, approved));
     }
 
     /// Handles the result of starting a shell. If the user has canceled in the meantime, dropping
@@ -55,15 +74,15 @@ impl Operator<'_> {
         started: Result<ShellHandle, ShellError>,
     ) {
         let Some(PendingOperation::Shell(plan)) = self.finish_waiting(token) else { return };
-        match started {
-            Ok(connection) => {
+        match (started, plan) {
+            (Ok(connection), _) => {
                 self.cluster.effects.push(Effect::HandOver(self.cluster.no, Box::new(connection)));
             }
-            Err(ShellError::NoShell(images)) => {
+            (Err(ShellError::NoShell(images)), Some(plan)) => {
                 let plan = plan.debug_image(&images);
                 self.review(plan, Some(NO_SHELL.into()));
             }
-            Err(error) => self.cluster.show_warning(error.to_string()),
+            (Err(error), _) => self.cluster.show_warning(error.to_string()),
         }
     }
 }

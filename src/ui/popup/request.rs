@@ -7,8 +7,8 @@ use crossterm::event::KeyEvent;
 use serde_json::Value;
 use skep_action::plan::{
     Approved, ApprovedForward, ApprovedProbes, ApprovedSwarmChange, Change, Document, ForwardPlan,
-    PluginPlan, ShellPlan, SilenceRequest, Suggestion, Target, cleanup::ApprovedCleanup,
-    maintenance::MaintenanceRequest, task::VolumeRead,
+    HostShellPlan, PluginPlan, ShellPlan, SilenceRequest, Suggestion, Target,
+    cleanup::ApprovedCleanup, maintenance::MaintenanceRequest, task::VolumeRead,
 };
 use skep_cluster::{ConfigId, NodeId, ServiceId, Subject, grant::ClusterNo};
 use skep_config::{PluginMode, Theme};
@@ -143,6 +143,7 @@ pub(crate) enum OperatorRequest {
     StartForward(ApprovedForward),
     StartProbe(ApprovedProbes),
     StartShell(Approved<ShellPlan>),
+    StartHostShell(Approved<HostShellPlan>),
     StartTask(Box<ConfirmedTask>),
 
     /// Stops waiting for the response to a read.

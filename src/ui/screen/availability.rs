@@ -42,7 +42,10 @@ impl ScreenState<'_> {
                 matches!(subject(), Some(Subject::Node(_) | Subject::Task(..)))
             }
             Requirement::Task if action.kind == ActionKind::Shell => {
-                subject().is_some_and(|subject| self.cluster.model.shell_task(&subject).is_some())
+                subject().is_some_and(|subject| {
+                    matches!(subject, Subject::Node(_))
+                        || self.cluster.model.shell_task(&subject).is_some()
+                })
             }
             Requirement::Task => self.selected_task().is_some(),
             Requirement::Object => subject().is_some(),

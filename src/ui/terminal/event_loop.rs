@@ -439,6 +439,9 @@ fn apply_background_effect(
             let options = ShellIo { size: Some(terminal_size()), stdin: true };
             sessions.send(cluster_index, Command::Shell(token, approved, options));
         }
+        Effect::HostShell(cluster_index, token, approved) => {
+            sessions.send(cluster_index, Command::HostShell(token, approved, terminal_size()));
+        }
         effect => return Some(effect),
     }
     None

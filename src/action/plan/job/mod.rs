@@ -3,6 +3,7 @@
 
 pub mod cleanup;
 pub(super) mod forward;
+mod host_shell;
 pub(super) mod plugin;
 pub(super) mod probe;
 pub(super) mod shell;
@@ -12,6 +13,7 @@ pub mod transfer;
 
 pub use self::{
     forward::{ApprovedForward, ForwardPlan, ForwardRefusal, ForwardTarget, PortMapping},
+    host_shell::HostShellPlan,
     plugin::{PluginPlan, PluginRefusal},
     probe::{
         ApprovedProbes, PlannedProbe, ProbeId, ProbePlan, TaskProbe, TooManyProbes,

@@ -317,6 +317,13 @@ impl Master {
         self.session(&format!("exec sh -c {}", shell_quote(command)))
     }
 
+    /// Like [`Self::shell`], but the command gets a terminal on the remote host.
+    pub fn terminal(&self, command: &str) -> Result<Process, SshError> {
+        let mut ssh =
+            multiplexed_session(&self.control_socket(), &self.target, &["-tt", "-e", "none"]);
+        Process::spawn(ssh.arg(format!("exec sh -c {}", shell_quote(command))))
+    }
+
     fn session(&self, command: &str) -> Result<Process, SshError> {
         Process::spawn(multiplexed_ssh(&self.control_socket(), &self.target).arg(command))
     }
@@ -337,8 +344,16 @@ fn remote_socket(target: &SshTarget) -> &str {
 /// Returns an ssh that opens a session through the master on the socket `control`. The next
 /// argument is the remote command.
 pub(super) fn multiplexed_ssh(control: &Path, target: &SshTarget) -> Command {
+    multiplexed_session(control, target, &["-T"])
+}
+
+fn multiplexed_session(control: &Path, target: &SshTarget, terminal_options: &[&str]) -> Command {
     let mut ssh = Command::new("ssh");
-    ssh.arg("-S").arg(control).args(MULTIPLEX_OPTIONS).arg("-T").args(target.ssh_args());
+    ssh.arg("-S")
+        .arg(control)
+        .args(MULTIPLEX_OPTIONS)
+        .args(terminal_options)
+        .args(target.ssh_args());
     // In skep's process group, a Ctrl-c that is meant for an editor would end the session.
     ssh.process_group(0);
     ssh

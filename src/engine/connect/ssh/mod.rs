@@ -154,10 +154,23 @@ impl Ssh {
 
     /// Starts `command` on the remote host, whose engine need not be running.
     pub async fn shell(&self, command: &str, usage: SessionUse) -> Result<Process, SshError> {
+        self.start(|master| master.shell(command), usage).await
+    }
+
+    /// Like [`Self::shell`], but the command gets a terminal.
+    pub async fn terminal(&self, command: &str) -> Result<Process, SshError> {
+        self.start(|master| master.terminal(command), SessionUse::Operation).await
+    }
+
+    async fn start(
+        &self,
+        open: impl FnOnce(&Master) -> Result<Process, SshError>,
+        usage: SessionUse,
+    ) -> Result<Process, SshError> {
         let master = self.master().await?;
         match SshSessions::of(&self.host, &master) {
-            Some(sessions) => sessions.shell(command, usage).await,
-            None => master.shell(command),
+            Some(sessions) => sessions.start(open, usage).await,
+            None => open(&master),
         }
     }
 

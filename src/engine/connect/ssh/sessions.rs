@@ -131,14 +131,15 @@ impl SshSessions {
         Ok(session)
     }
 
-    pub(in crate::connect) async fn shell(
+    /// Admits a session, and has `open` start it.
+    pub(in crate::connect) async fn start(
         &self,
-        command: &str,
+        open: impl FnOnce(&Master) -> Result<Process, SshError>,
         usage: SessionUse,
     ) -> Result<Process, SshError> {
         let (Self { master, budget, .. }, permit) = self.admit(usage).await?;
         let session = budget.pool.reserve().await;
-        Ok(master.shell(command)?.holding((session, permit)))
+        Ok(open(&master)?.holding((session, permit)))
     }
 
     /// Opens an unpooled channel to the engine, with a heartbeat on its connection if

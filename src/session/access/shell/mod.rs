@@ -3,6 +3,7 @@
 
 mod cleanup;
 mod exec_output;
+mod host;
 mod open_shells;
 mod run;
 mod start;
@@ -14,6 +15,8 @@ use tokio::sync::{mpsc, watch};
 pub use self::open_shells::{OpenShells, ShellWarning, ShellWarningKind};
 pub use self::start::ShellStarter;
 
+use skep_action::audit::ShellRecord;
+use skep_cluster::AuditResult;
 use skep_engine::{Output, TerminalSize};
 
 /// The local terminal or pipes that a command is attached to.
@@ -67,6 +70,19 @@ pub enum ShellOutcome {
     Lost(String),
     /// The user or caller terminated the command.
     Terminated,
+}
+
+impl ShellOutcome {
+    /// Returns how the audit log records this end.
+    fn to_record(&self) -> ShellRecord {
+        let (result, exit, detail) = match self {
+            Self::Exited(exit) => (AuditResult::Exited, *exit, String::new()),
+            Self::NotStarted(reason) => (AuditResult::Rejected, None, reason.clone()),
+            Self::Lost(reason) => (AuditResult::Disconnected, None, reason.clone()),
+            Self::Terminated => (AuditResult::Detached, None, String::new()),
+        };
+        ShellRecord { result, exit, detail }
+    }
 }
 
 /// An error from starting a command.

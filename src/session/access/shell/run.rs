@@ -97,14 +97,7 @@ impl RunningCommand {
             StopReason::Terminated => ShellOutcome::Terminated,
         };
         let swarm = self.tracked.record().swarm.clone();
-        let record = match &outcome {
-            ShellOutcome::Exited(exit) => (AuditResult::Exited, *exit, String::new()),
-            ShellOutcome::NotStarted(reason) => (AuditResult::Rejected, None, reason.clone()),
-            ShellOutcome::Lost(reason) => (AuditResult::Disconnected, None, reason.clone()),
-            ShellOutcome::Terminated => (AuditResult::Detached, None, String::new()),
-        };
-        let (result, exit, detail) = record;
-        let record = ShellRecord { result, exit, detail };
+        let record = outcome.to_record();
         if let Err(reason) =
             self.audit.record_session(&swarm, &self.shell, &self.started_at, Some(&record))
         {

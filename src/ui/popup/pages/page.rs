@@ -152,6 +152,7 @@ impl Page {
                 subject.is_inspectable() && !matches!(self.kind, PageKind::Yaml { .. })
             }
             (ActionKind::Compare, Some(subject)) => matches!(subject, Subject::Config(_)),
+            (ActionKind::Shell, Some(Subject::Node(_))) => true,
             (ActionKind::Shell, Some(subject)) => cluster.model.shell_task(subject).is_some(),
             (ActionKind::Update, Some(Subject::Stack(name))) => !name.is_empty(),
             (ActionKind::Start, Some(Subject::Service(_))) => {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use skep_action::plan::{
-    ApprovedForward, Confirmation, ForwardPlan, PlanOutline, PluginPlan, PluginRefusal, ProbePlan,
-    Severity, ShellPlan, TokenRotation, Verdict,
+    ApprovedForward, Confirmation, ForwardPlan, HostShellPlan, PlanOutline, PluginPlan,
+    PluginRefusal, ProbePlan, Severity, ShellPlan, TokenRotation, Verdict,
     task::{ApprovedTaskPlan, TaskOperation, TaskPlan, TaskRequest},
 };
 use skep_cluster::{Subject, hosts::NodeQuery};
@@ -49,6 +49,17 @@ impl Review for ShellPlan {
         let grant = required(cluster.settings.shell.as_ref())?;
         let approved = self.clone().approve(grant, confirmation)?;
         close_and(OperatorRequest::StartShell(approved))
+    }
+}
+
+impl Review for HostShellPlan {
+    fn outline(&self, _: &Cluster) -> PlanOutline {
+        self.outline()
+    }
+
+    fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
+        let grant = required(cluster.settings.shell.as_ref())?;
+        close_and(OperatorRequest::StartHostShell(self.clone().approve(grant, confirmation)?))
     }
 }
 

@@ -1,0 +1,212 @@
+//! The meters of a node's host, the tabs of its preview, and its shell.
+
+use std::sync::Arc;
+
+use skep::{
+    cluster::{
+        NodeId,
+        grant::ClusterNo,
+        hosts::{CpuTime, Disk, DiskScope, DiskUsage, LogOwner, LogUsage, Machine, StoredVolume},
+        usage::{Metric, Sample},
+    },
+    commands::{shell_grant, write_grant},
+    session::{
+        Command, Event, StorageEvent, StorageRequest, Token,
+        access::{NodeAccess, NodeAccessStatus},
+    },
+    ui::{Effect, OpenCluster},
+};
+
+use crate::{cluster_fixture::cluster, driver::Driver};
+
+fn node(name: &str) -> NodeId {
+    NodeId::from(format!("id-of-{name}").as_str())
+}
+
+/// Reports two readings of a host with four cores, between which `percent` of them were busy.
+fn report(driver: &mut Driver, name: &str, percent: u64) {
+    for (busy, total) in [(0, 1_000), (percent * 10, 2_000)] {
+        let machine = Machine {
+            cpus: Some(4),
+            cpu_time: Some(CpuTime { busy, total }),
+            memory: Some(8 << 30),
+            available_memory: Some(6 << 30),
+            disk: Some(Disk { total: 100 << 30, free: 40 << 30 }),
+            ..Machine::default()
+        };
+        let status =
+            NodeAccessStatus { access: NodeAccess::Local, machine: Some(Arc::new(machine)) };
+        driver.send(Event::Node(node(name), Box::new(status)));
+        driver.advance_secs(1);
+    }
+}
+
+/// Opens Nodes with the cursor on n2, which runs no task.
+fn nodes_view() -> Driver {
+    let mut driver = Driver::new(&cluster().manager("m1").service("web", 1).node("n2"), false);
+    driver.keys("3j");
+    report(&mut driver, "m1", 5);
+    report(&mut driver, "n2", 75);
+    driver
+}
+
+#[track_caller]
+fn line_with(driver: &Driver, words: &[&str]) -> usize {
+    let screen = driver.screen(80, 24);
+    let found = screen.lines().position(|line| words.iter().all(|word| line.contains(word)));
+    found.unwrap_or_else(|| panic!("{words:?}\n{screen}"))
+}
+
+fn commands(driver: &Driver) -> impl DoubleEndedIterator<Item = &Command> {
+    driver.effects.iter().filter_map(|effect| match effect {
+        Effect::Session(_, command) => Some(command),
+        _ => None,
+    })
+}
+
+/// Returns the tokens of the requests that have measured a whole disk.
+fn measurements(driver: &Driver) -> Vec<Token> {
+    let tokens = commands(driver).filter_map(|command| match command {
+        Command::Storage(token, StorageRequest::Images { disk: Some(DiskScope::Full), .. }) => {
+            Some(*token)
+        }
+        _ => None,
+    });
+    tokens.collect()
+}
+
+fn is_canceled(driver: &Driver, token: Token) -> bool {
+    commands(driver).any(
+        |command| matches!(command, Command::Storage(own, StorageRequest::Cancel) if *own == token),
+    )
+}
+
+#[test]
+fn meters_show_the_host_until_its_reading_is_old() {
+    let mut driver = nodes_view();
+    line_with(&driver, &["n2", "75%", "25%", "60%"]);
+    assert!(!driver.screen(80, 24).contains("tasks only"));
+    driver.advance_secs(61);
+    driver.send_deltas(Vec::new());
+    assert!(!driver.screen(80, 24).contains("75%"));
+}
+
+#[test]
+fn hosts_are_read_often_only_while_their_meters_are_on_screen() {
+    let shows_meters = |driver: &Driver| {
+        commands(driver).rev().find_map(|command| match command {
+            Command::ShowMeters(shows_meters) => Some(*shows_meters),
+            _ => None,
+        })
+    };
+    let mut driver = nodes_view();
+    assert_eq!(shows_meters(&driver), Some(true));
+    driver.keys("2");
+    assert_eq!(shows_meters(&driver), Some(false));
+}
+
+#[test]
+fn tasks_tab_attributes_the_rest_of_the_host_only_if_all_containers_are_known() {
+    let mut driver = nodes_view();
+    let respond = |driver: &mut Driver, cpu: Option<f64>| {
+        let usage =
+            Sample::default().with(Metric::Cpu, cpu).with(Metric::Memory, 512.0 * 1_048_576.0);
+        driver.send(Event::OtherContainers(node("n2"), Some(vec![("stray".into(), usage)])));
+    };
+    respond(&mut driver, None);
+    line_with(&driver, &["Outside Docker", "?", "1.5G"]);
+    respond(&mut driver, Some(40.0));
+    assert!(
+        line_with(&driver, &["Outside Docker", "260%"])
+            < line_with(&driver, &["stray", "40%", "512M"])
+    );
+}
+
+#[test]
+fn disk_tab_measures_when_it_opens_and_stops_on_escape_or_when_it_closes() {
+    let mut driver = nodes_view();
+    assert!(measurements(&driver).is_empty());
+    driver.keys(".");
+    driver.advance_secs(1);
+    driver.keys("<esc>");
+    driver.advance_secs(1);
+    let [first] = measurements(&driver)[..] else { panic!("{:?}", measurements(&driver)) };
+    assert!(is_canceled(&driver, first));
+
+    driver.keys("S");
+    let second = measurements(&driver)[1];
+    assert!(!is_canceled(&driver, second));
+    driver.keys("2");
+    assert!(is_canceled(&driver, second));
+}
+
+#[test]
+fn disk_tab_never_connects_to_a_node_by_itself() {
+    let mut driver = Driver::new(&cluster().manager("m1").node("n2"), false);
+    driver.keys("3j.");
+    driver.advance_secs(1);
+    assert!(measurements(&driver).is_empty());
+    driver.keys("S");
+    assert_eq!(measurements(&driver).len(), 1);
+}
+
+#[test]
+fn disk_tab_lists_the_largest_items_and_leads_to_the_rotation_of_a_log() {
+    let mut driver = nodes_view();
+    driver.keys(".");
+    driver.advance_secs(1);
+    let volume = |name: &str| StoredVolume {
+        name: name.into(),
+        driver: "local".into(),
+        ..StoredVolume::default()
+    };
+    let usage = DiskUsage {
+        images: Some(0),
+        volumes: Some(30 << 30),
+        volume_sizes: [("small".into(), 10 << 30), ("large".into(), 20 << 30)].into(),
+        writable_layers: Some(0),
+        container_sizes: Default::default(),
+        build_cache: Some(Vec::new()),
+        logs: Ok(vec![LogUsage {
+            owner: LogOwner::Service("web".into()),
+            size: 5 << 30,
+            needs_rotation: true,
+        }]),
+    };
+    let token = measurements(&driver)[0];
+    for event in [
+        StorageEvent::Volumes(node("n2"), Ok(vec![volume("small"), volume("large")])),
+        StorageEvent::Containers(node("n2"), Ok(Vec::new())),
+        StorageEvent::DiskUsage(node("n2"), DiskScope::Full, Ok(usage)),
+    ] {
+        driver.send(Event::Storage(token, Box::new(event)));
+    }
+    line_with(&driver, &["Volumes", "30 GiB", "2 unused"]);
+    line_with(&driver, &["Logs", "5 GiB", "web"]);
+    line_with(&driver, &["Not Docker", "25 GiB"]);
+
+    driver.keys("<enter>");
+    assert!(line_with(&driver, &["20 GiB", "large"]) < line_with(&driver, &["10 GiB", "small"]));
+    assert!(driver.documents_request().is_none());
+    driver.keys(".<enter>");
+    assert!(driver.documents_request().is_some(), "the update should read the service");
+}
+
+#[test]
+fn shell_on_a_node_is_confirmed_in_production_and_disabled_in_read_only_mode() {
+    for (read_only, production, expected) in
+        [(false, false, [1, 1]), (false, true, [0, 1]), (true, false, [0, 0])]
+    {
+        let open = OpenCluster {
+            grant: write_grant(ClusterNo(0), read_only, production),
+            shell: shell_grant(ClusterNo(0), read_only, production),
+            ..OpenCluster::default()
+        };
+        let mut driver = Driver::with_clusters(vec![open]).loaded_with(&cluster().manager("m1"));
+        let shells = ["3!", "m1<enter>"].map(|keys| {
+            driver.keys(keys);
+            driver.effects.iter().filter(|effect| matches!(effect, Effect::HostShell(..))).count()
+        });
+        assert_eq!(shells, expected, "read-only: {read_only}, production: {production}");
+    }
+}
