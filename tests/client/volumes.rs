@@ -37,7 +37,12 @@ async fn backup_is_private_and_restores_only_if_it_is_whole() {
         let (code, _, err) = volume(&host, &format!("{restore}{flag}")).await;
         assert_eq!((code, list().await.len()), (expected, before.len() + added), "{err}");
     }
-    let is_clean = |v: &Value| v["stale"].is_null() && v["containers"] == Value::Array(vec![]);
+    let users_before = |v: &Value| {
+        before.iter().find(|old| old["name"] == v["name"]).map(|old| old["containers"].clone())
+    };
+    let is_clean = |v: &Value| {
+        v["stale"].is_null() && v["containers"] == users_before(v).unwrap_or(Value::Array(vec![]))
+    };
     assert!(list().await.iter().all(is_clean));
 }
 

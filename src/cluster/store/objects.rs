@@ -284,6 +284,12 @@ impl Store {
         nodes
     }
 
+    /// Like [`Self::nodes_with_volume`], for a name that no service may mount.
+    pub fn nodes_that_mounted(&self, volume: &str) -> Vec<&NodeId> {
+        let volume = self.relations().volume(volume);
+        volume.map(|volume| self.nodes_with_volume(volume)).unwrap_or_default()
+    }
+
     /// Returns true once the stacks have been compared with their last deploys.
     pub fn is_drift_loaded(&self) -> bool {
         self.drifts.is_some()

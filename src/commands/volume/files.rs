@@ -13,8 +13,8 @@ use skep_base::{
     text::{clean, name_list},
 };
 use skep_cluster::{
-    NodeId,
-    volumes::{DirectoryListing, VolumeContent, VolumeFile, VolumeUse},
+    NodeId, Store,
+    volumes::{DirectoryListing, VolumeContent, VolumeFile},
 };
 use skep_session::{Needs, access::read_volumes, direct::DirectSession};
 
@@ -110,7 +110,9 @@ async fn open(
 
 /// Returns the node that has `volume`. For a node that can't be read, the task history decides.
 async fn find_only_copy(session: &mut DirectSession, volume: &str) -> Result<NodeId> {
-    let likely = session.evaluate(|store| VolumeUse::new(volume, store).candidates()).await?;
+    let likely =
+        |store: &Store| Vec::from_iter(store.nodes_that_mounted(volume).into_iter().cloned());
+    let likely = session.evaluate(likely).await?;
     let listings = read_volumes(session.nodes(), session.find_nodes(&[])?, false).join_all().await;
     let store = session.store();
 

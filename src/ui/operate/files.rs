@@ -44,10 +44,10 @@ impl Operator<'_> {
         let model = &self.cluster.model;
         let store = model.live();
         let usage = VolumeUse::new(name, store);
-        let likely = usage.candidates();
+        let likely = store.nodes_that_mounted(name);
         let has_copy = |node: &&NodeId| match model.storage.volumes.on(node) {
             Some(volumes) => volumes.iter().any(|volume| *volume.name == *name),
-            None => likely.contains(*node),
+            None => likely.contains(node),
         };
         let row = |node: &NodeId| {
             let recorded = store.stale_copy(name, node).map(|copy| copy.staleness);

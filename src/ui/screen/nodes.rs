@@ -18,9 +18,7 @@ use crate::{
     screen::{
         Count, Cx, Screen,
         overview::node_meters,
-        usage::columns::{
-            HasUsage, cpu_column, draw_notice, draw_rows_with_usage, memory_column, sampled_rows,
-        },
+        usage::columns::{HasUsage, draw_notice},
     },
     state::{cluster::Cluster, model::Model, sampling::Notice},
     table::{

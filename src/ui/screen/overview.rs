@@ -1,7 +1,7 @@
 //! The Overview, which lays out panes for services, nodes, the preview, the selection's tasks, and
 //! events. A wide terminal also has a sidebar with the sites, the problems and the charts.
 
-pub(super) mod node_meters;
+pub(crate) mod node_meters;
 mod sidebar;
 
 use std::cell::Cell;

@@ -5,7 +5,6 @@ use skep_action::{
     audit::ShellRecord,
     plan::{ApprovalError, Approved, HostShellPlan},
 };
-use skep_cluster::AuditResult;
 use skep_engine::{HostShell, HostTerminal, Output, TerminalSize};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

@@ -2,11 +2,7 @@
 
 use std::time::Duration;
 
-use skep_action::{
-    audit::{Audit, ShellRecord},
-    plan::ShellPlan,
-};
-use skep_cluster::AuditResult;
+use skep_action::{audit::Audit, plan::ShellPlan};
 use skep_engine::{
     DebugContainer, Engine, EngineError, Exec, ExecState, ShellWriter, TerminalSize,
 };

@@ -64,7 +64,7 @@ impl CleanupPlan {
         rows.extend(caches.into_iter().map(|removal| self.row(removal)));
         outline.changes = self.table(rows);
         if !self.removals.is_empty() {
-            outline.changes.extend(self.describe_kept().map(OutlineLine::Kept));
+            outline.changes.extend(self.describe_kept().map(OutlineLine::Item));
         }
 
         self.notes.add_to(&mut outline);
@@ -142,7 +142,7 @@ impl CleanupPlan {
             format!("{host}{size:9}  {object}")
         };
 
-        let mut lines = vec![OutlineLine::Kept(format("FREES", "NODE", "OBJECT"))];
+        let mut lines = vec![OutlineLine::Item(format("FREES", "NODE", "OBJECT"))];
         for row in &rows {
             let size = row.size.map_or_else(|| "?".to_owned(), format_bytes);
             lines.push(OutlineLine::Item(format(&size, row.host, &row.object)));
