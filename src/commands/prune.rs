@@ -1,18 +1,13 @@
 //! `skep prune`: removes the images that the Swarm no longer needs, and optionally the build cache
 //! and named containers and volumes.
 
-use std::io::{IsTerminal, Write};
-
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
-use skep_action::{
-    cleanup::CleanupExecutor,
-    plan::{
-        Severity,
-        cleanup::{
-            Candidate, CleanupPlan, CleanupProgress, PruneOptions, Removal, RemovalOutcome,
-            StoredObject,
-        },
+use skep_action::plan::{
+    Severity,
+    cleanup::{
+        Candidate, CleanupPlan, CleanupProgress, PruneOptions, Removal, RemovalOutcome,
+        StoredObject,
     },
 };
 use skep_base::text::{clean, name_list, parse_duration};
@@ -21,7 +16,6 @@ use skep_session::{
     Needs,
     access::{NodeEngines, read_containers, read_volumes},
     direct::DirectSession,
-    job::start_cleanup,
 };
 
 use crate::{

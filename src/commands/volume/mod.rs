@@ -25,9 +25,8 @@ use self::{
 use crate::{
     CommandContext,
     shared::{
-        apply::{Reviewer, grant_for},
         args::ConfirmArgs,
-        error::{FAILED, UNKNOWN, WithExitCode},
+        error::{UNKNOWN, WithExitCode},
         output::{print, print_notices},
         removal::NodeRemoval,
         table::{format_columns, json_text},

@@ -373,13 +373,16 @@ fn columns(cx: Cx<'_>) -> Vec<Column<Node>> {
             STATUS | AVAILABILITY if omits_states => column.drop_priority = 4,
             _ => {}
         }
-        let is_left_out = if node_meters::is_meter(column) {
-            !has_meters
-        } else {
-            has_meters && !cx.is_full_size && column.drop_priority > 0
-        };
-        if is_left_out {
-            *column = column.on_request();
+        if node_meters::is_meter(column) {
+            if !has_meters {
+                *column = column.on_request();
+            }
+        } else if has_meters && !cx.is_full_size {
+            match column.title {
+                "" | "NAME" | STATUS | AVAILABILITY => {}
+                "ROLE" | "TASKS" => column.drop_priority = 4,
+                _ => *column = column.on_request(),
+            }
         }
     }
     columns

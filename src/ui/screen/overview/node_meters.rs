@@ -62,7 +62,7 @@ pub(crate) fn scope_note(nodes: &[&Node], model: &Model) -> Option<String> {
         .partition(|(_, shares)| shares.is_tasks_only);
     Some(match (&partial[..], whole.is_empty()) {
         ([], _) => return None,
-        (_, true) => "CPU and memory of tasks only".to_owned(),
+        (_, true) => "tasks only".to_owned(),
         ([(node, _)], false) => format!("tasks only on {}", text::clean(model.node_name(&node.id))),
         (_, false) => format!("tasks only on {}", pluralize(partial.len(), "node", "nodes")),
     })
