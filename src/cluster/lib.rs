@@ -4,6 +4,25 @@
 //! store changes only through [`Store::apply`] with a [`Delta`]. The same engine state always
 //! produces the same store, regardless of the order in which deltas and resyncs arrive.
 //!
+//! The objects, their IDs, the store, the journal and times are imported from the crate's root.
+//! Names are resolved only in `store/lookup.rs`, for the commands and the UI alike.
+//!
+//! | Module | Subject |
+//! |---|---|
+//! | `spec` | The fields of a spec, and the differences between two specs |
+//! | `history` | What the retained tasks of a service show, such as a crash loop |
+//! | `scheduling` | Where Swarm can place tasks, and what a drain would do |
+//! | `wiring` | The routes into the Swarm, and the dependencies between services |
+//! | `overlay` | Overlay networks as the engines see them |
+//! | `sites` | The responses, access logs and states of sites |
+//! | `volumes` | Where the data of local volumes is. Only `locate_data` decides that. |
+//! | `hosts` | What only a node can report: its containers, images, disk and outages |
+//! | `secret_detection` | What looks like a credential, by its name or by its value |
+//! | `logs` | Buffering lines, parsing them (`ParsedLine`) and matching them (`Selector`) |
+//! | `tags` | The versions in image tags |
+//! | `usage` | Samples of CPU, memory and I/O |
+//! | `evidence` | What an investigation has read from logs and tasks |
+//!
 //! This crate is internal to skep and has no stable API.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]

@@ -1,6 +1,9 @@
 //! The subcommands. Each has a file or a folder of its name, with its arguments and a function
 //! `run(cx, args)`. `context` has what they get, and `shared` has their common code.
 //!
+//! `cli` declares the commands and their flags, `help` renders and searches the manual, and `tui`
+//! starts the UI. `shared/apply` is the commands' front end to the life cycle of a change.
+//!
 //! This crate is internal to skep and has no stable API.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]

@@ -6,6 +6,18 @@
 //!
 //! Retries, scheduling and state are deliberately left to the session.
 //!
+//! | Module | Subject |
+//! |---|---|
+//! | `lists`, `events`, `logs`, `writes` | The requests to a manager, each with its timeout |
+//! | `node`, `shell` | Requests and scripts on one node, and commands in its containers |
+//! | `probe`, `error` | The API version, and the text of errors |
+//! | `wire` | The fields of Docker's JSON |
+//! | `gate` | The allow-list that every request passes |
+//! | `connect` | Endpoints, Docker contexts, registry logins, TLS and SSH |
+//!
+//! All connectors to an SSH host share its connection and its backoff. Requests never prompt, so
+//! code that responds to the user logs in first.
+//!
 //! This crate is internal to skep and has no stable API.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]

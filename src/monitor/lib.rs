@@ -3,6 +3,9 @@
 //! One loop owns all state. The HTTP server and the deliveries run as separate tasks and exchange
 //! messages with that loop, so a slow client or receiver blocks nothing else.
 //!
+//! `metrics` builds the series, and `server` serves them. `notify` decides which alerts open,
+//! change and resolve, and delivers them.
+//!
 //! This crate is internal to skep and has no stable API.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]

@@ -4,6 +4,27 @@
 //! The actor owns the connection but no UI state. It sends what it receives as [`Event`]s, each
 //! tagged with the generation of the connection that it came from.
 //!
+//! | Module | Subject |
+//! |---|---|
+//! | `protocol` | The commands that a front end sends, and the events that it receives |
+//! | `sessions`, `actor` | The actors. `actor/commands.rs` routes each command to its module. |
+//! | `connection` | The choice of a manager, failover, and the requests of one load |
+//! | `poller` | What is requested from the manager, how often, and within which budget |
+//! | `observer` | One cluster's store and problems, without a UI |
+//! | `lifecycle` | The steps of a change, for the UI and the commands alike |
+//! | `direct` | A command's reads and writes over one connection |
+//! | `evidence` | Reading the evidence for a diagnosis, and testing sites |
+//! | `logs` | Streaming and searching logs. `watch` follows them in the background. |
+//! | `sampler` | CPU and memory samples, from the nodes or from Prometheus |
+//! | `reach`, `network` | Tracing a connection, and checking a network |
+//! | `stacks` | The reads that plan, export or compare a stack |
+//! | `registry` | The digests and tags of images |
+//! | `job` | Restarts, commands, copies, transfers and the files in a volume |
+//! | `forward`, `plugins` | Port forwards, and the user's plugins |
+//! | `access` | Logins to nodes, and shells in their containers |
+//! | `https` | TLS and proxies for Prometheus, registries and notification targets |
+//! | `terminal` | Signals and the standard streams |
+//!
 //! This crate is internal to skep and has no stable API.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]

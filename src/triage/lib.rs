@@ -14,6 +14,10 @@
 //! | `checks` | What does a test on demand find? |
 //! | `problem` | What are the shared types? |
 //!
+//! `facts::sites::state` alone decides whether a site fails, with the thresholds beside it. The
+//! thresholds that users can set are in `problem`, and the quotas of an investigation are in
+//! `evidence/request.rs`.
+//!
 //! This crate has no clock and does no I/O.
 //!
 //! This crate is internal to skep and has no stable API.

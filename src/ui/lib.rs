@@ -4,6 +4,35 @@
 //! `update` and `draw` never perform I/O or read the clock. All text from the cluster passes
 //! through [`skep_base::text::clean`] before it reaches the screen.
 //!
+//! Each folder imports only from those below it, and has all methods of its types. A layer that
+//! needs a higher one returns a request: a `FollowUp` from a screen, a `PopupRequest` from a popup,
+//! and an `Effect` from the app.
+//!
+//! | Folder | Subject |
+//! |---|---|
+//! | `terminal` | The event loop, the frame rate, the keyboard and the clipboard |
+//! | `app` | Which cluster gets a message, and what is drawn where |
+//! | `workspace` | What a key, a click or a palette command does |
+//! | `chrome` | The header, the tabs, the footer, the demo's hints and the Actions panel |
+//! | `operate` | The dialogs of a change, in order. It is the UI's front end to the life cycle. |
+//! | `popup` | Each dialog's text and keys, including plans, forms and the palette |
+//! | `screen` | Each view, the preview, the details of objects (`describe`) and the wall |
+//! | `pane` | Borders, titles and scrolled text |
+//! | `table` | The order of rows, the widths of columns, the cursor and the marks |
+//! | `state` | What the UI knows about one cluster, including its running operations |
+//! | `actions` | The actions and views, with their keys and their words in the palette |
+//! | `names` | How names are shortened and ordered |
+//! | `widget` | Small elements, such as the line editor, meters, charts and diffs |
+//!
+//! `App` holds one `Cluster` for each Swarm. Its screens and popups are stored beside it, so that
+//! they can be borrowed separately. A `Workspace` borrows all three and handles one input. It
+//! passes a key to the top popup, or else turns the key into an action for the current screen.
+//!
+//! A screen or a popup sends a `Token` with each command, and accepts only the event that carries
+//! it. A late response to a closed popup is thus ignored.
+//!
+//! A screen names a color by its `Slot`, such as `Critical`, and the theme gives it a value.
+//!
 //! This crate is internal to skep and has no stable API.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
