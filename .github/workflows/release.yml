@@ -1,4 +1,6 @@
 # Publishes a release for a tag such as v0.2.0. The build steps are in .ci/release.
+# Actions and compilers are pinned, and system packages come from stable distributions, so that a
+# change elsewhere can't block a release.
 name: release
 on:
   push:
@@ -7,6 +9,7 @@ permissions:
   contents: read
 env:
   CARGO_TERM_COLOR: never
+  RUSTUP_TOOLCHAIN: 1.95.0
   HOMEPAGE: ${{ github.server_url }}/${{ github.repository }}
   MAINTAINER: ${{ github.repository_owner }}
 jobs:
@@ -22,18 +25,20 @@ jobs:
     env:
       TARGET: ${{ matrix.target }}
     steps:
-      - uses: actions/checkout@v7
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       - name: Check that the tag matches Cargo.toml
         run: test "$GITHUB_REF_NAME" = "v$(.ci/release version)"
-      - run: rustup toolchain install stable --profile minimal --target "$TARGET"
+      - name: Check that the changelog has this version
+        run: .ci/release notes >/dev/null
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --target "$TARGET"
       - if: runner.os == 'Linux'
         run: sudo apt-get update && sudo apt-get install --yes musl-tools
       - run: .ci/release build "$TARGET"
       - run: .ci/release archive "$TARGET"
       - if: runner.os == 'Linux'
-        uses: actions/setup-go@v7
+        uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
-          go-version: stable
+          go-version: 1.26.8
           cache: false
       - if: runner.os == 'Linux'
         name: Build the packages and the image
@@ -42,12 +47,12 @@ jobs:
           .ci/release packages "$TARGET"
           IMAGE="skep:$TARGET" .ci/release image "$TARGET"
           docker save --output "target/$TARGET.tar" "skep:$TARGET"
-      - uses: actions/upload-artifact@v7
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: dist-${{ matrix.target }}
           path: target/dist
       - if: runner.os == 'Linux'
-        uses: actions/upload-artifact@v7
+        uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: image-${{ matrix.target }}
           path: target/${{ matrix.target }}.tar
@@ -57,19 +62,18 @@ jobs:
     timeout-minutes: 90
     # See the job "swarm" in ci.yml.
     container:
-      image: rust:bookworm
+      image: rust:1.95.0-bookworm
       options: --privileged --init --cgroupns host
       volumes:
         - /mnt/lab:/tmp
         - /lib/modules:/lib/modules:ro
     steps:
-      - uses: actions/checkout@v7
-      - uses: actions/download-artifact@v8
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           name: dist-x86_64-unknown-linux-musl
           path: target/dist
       - run: chmod 1777 /tmp && apt-get update && apt-get install --yes kmod
-      - uses: mamba-org/setup-micromamba@v3
       - run: tar -xzf target/dist/*.tar.gz -C target --strip-components 1
       - run: SKEP_BINARY=target/skep .ci/run release
   publish:
@@ -78,22 +82,31 @@ jobs:
     permissions:
       contents: write
       packages: write
+      id-token: write
+      attestations: write
+      artifact-metadata: write
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
-      - uses: actions/checkout@v7
-      - uses: actions/download-artifact@v8
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           pattern: dist-*
           path: target/dist
           merge-multiple: true
-      - uses: actions/download-artifact@v8
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           pattern: image-*
           path: target/images
           merge-multiple: true
       - run: .ci/release installers "$HOMEPAGE/releases/download/$GITHUB_REF_NAME"
       - run: .ci/release checksums
+      - name: Sign the build provenance
+        # Most of GitHub's plans offer this only to public repositories.
+        if: ${{ !github.event.repository.private }}
+        uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
+        with:
+          subject-checksums: target/dist/SHA256SUMS
       - name: Push the container image
         run: |
           repository=ghcr.io/${GITHUB_REPOSITORY,,}
@@ -113,6 +126,7 @@ jobs:
           docker buildx imagetools create "${tags[@]}" "${images[@]}"
       - name: Create the release
         run: |
-          flags=(--verify-tag --notes "See $HOMEPAGE/blob/$GITHUB_REF_NAME/CHANGELOG.md")
+          .ci/release notes >target/notes.md
+          flags=(--verify-tag --notes-file target/notes.md)
           [[ $GITHUB_REF_NAME == *-* ]] && flags+=(--prerelease)
           gh release create "$GITHUB_REF_NAME" "${flags[@]}" target/dist/*

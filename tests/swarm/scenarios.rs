@@ -50,7 +50,7 @@ pub const REGULAR: &[Scenario] = &[
         causes::reports_correct_cause,
     ),
     shared(
-        "cluster: shows nodes and services on all three engine versions",
+        "cluster: shows nodes and services on every engine version",
         basics::shows_nodes_and_services,
     ),
     shared("compose: the plan of an exported stack is empty", compose::exports_match_their_stacks),
