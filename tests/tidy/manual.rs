@@ -5,11 +5,11 @@
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
-use clap::{Arg, Command, CommandFactory, Parser as _};
+use clap::{Arg, ArgAction, Args as _, Command, CommandFactory, Parser as _};
 use pulldown_cmark::{Event, Options, Parser, Tag};
 use skep::{
     commands::{
-        cli::{Cli, disambiguate_demo_flag},
+        cli::{ApplyArgs, Cli, disambiguate_demo_flag},
         help::{EXAMPLES, TOPICS, Topic},
     },
     config::{ColorDepth, EXAMPLE_CONFIG, TerminalColors, Themes},
@@ -193,12 +193,25 @@ fn flags() -> String {
     let mut command = Cli::command();
     command.build();
     let (global, ui): (Vec<_>, Vec<_>) = arguments(&command).partition(|arg| arg.is_global_set());
+    let shared = shared_flags();
     let mut sections = vec![
         format!("## Global flags\n\n{}", flag_table(&global)),
+        format!(
+            "## Shared flags\n\nEach command below lists the shared flags that it takes.\n\n{}",
+            flag_table(&Vec::from_iter(arguments(&shared)))
+        ),
         format!("## `skep`\n\nStart the terminal UI.\n\n{}", flag_table(&ui)),
     ];
     subcommand_sections("skep", &command, &mut sections);
     sections.join("\n")
+}
+
+/// Returns a command with the flags that mean the same in many commands.
+fn shared_flags() -> Command {
+    let json = Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print JSON");
+    let mut command = ApplyArgs::augment_args(Command::new("shared")).arg(json);
+    command.build();
+    command
 }
 
 fn arguments(command: &Command) -> impl Iterator<Item = &Arg> {
@@ -209,6 +222,7 @@ fn subcommand_sections(parent: &str, command: &Command, sections: &mut Vec<Strin
     // skep has its own `help` command, but clap also adds one to each nested command.
     let is_listed =
         |sub: &&Command| !sub.is_hide_set() && (parent == "skep" || sub.get_name() != "help");
+    let shared_rows = Vec::from_iter(arguments(&shared_flags()).map(flag_row));
     for sub in command.get_subcommands().filter(is_listed) {
         let name = format!("{parent} {}", sub.get_name());
         let about = sub.get_about().map(ToString::to_string).unwrap_or_default();
@@ -216,9 +230,16 @@ fn subcommand_sections(parent: &str, command: &Command, sections: &mut Vec<Strin
         if sub.get_visible_aliases().next().is_some() {
             section += &format!("\nAliases: {}", code_list(sub.get_visible_aliases()));
         }
-        let own: Vec<_> = arguments(sub).filter(|arg| !arg.is_global_set()).collect();
+        let (shared, own): (Vec<_>, Vec<_>) = arguments(sub)
+            .filter(|arg| !arg.is_global_set())
+            .partition(|arg| shared_rows.contains(&flag_row(arg)));
         if !own.is_empty() {
             section += &format!("\n{}", flag_table(&own));
+        }
+        if !shared.is_empty() {
+            let names =
+                Vec::from_iter(shared.iter().map(|arg| format!("--{}", arg.get_long().unwrap())));
+            section += &format!("\nShared flags: {}", code_list(names.iter().map(String::as_str)));
         }
         sections.push(section);
         subcommand_sections(&name, sub, sections);
@@ -272,8 +293,9 @@ fn generated_sections_are_up_to_date() {
 }
 
 #[test]
-fn every_page_is_a_help_topic() {
-    let pages: BTreeSet<_> = manual_pages().into_iter().collect();
+fn every_page_for_users_is_a_help_topic() {
+    let is_for_users = |page: &PathBuf| !page.starts_with(root().join("docs/dev"));
+    let pages: BTreeSet<_> = manual_pages().into_iter().filter(is_for_users).collect();
     assert_eq!(pages, TOPICS.iter().map(|topic| root().join(topic.path)).collect());
 }
 

@@ -7,7 +7,6 @@ use std::{ffi::OsString, path::PathBuf};
 use clap::{CommandFactory, Parser, Subcommand};
 
 pub(crate) use self::effects::Coverage;
-pub use crate::service::ServiceCommand;
 use crate::{
     check::CheckArgs,
     config::ConfigArgs,
@@ -43,6 +42,7 @@ use crate::{
     volume::VolumeCommand,
     why::WhyArgs,
 };
+pub use crate::{service::ServiceCommand, shared::args::ApplyArgs};
 
 pub(crate) const GLOBAL: &str = "Global options";
 

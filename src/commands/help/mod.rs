@@ -47,7 +47,7 @@ pub const TOPICS: &[Topic] = topics! {
     "Start here" in "start" {
         "getting-started" => "A tour of the demo",
         "install" => "Install and upgrade skep",
-        "connect" => "Connect over SSH or TLS, and check the setup",
+        "connect" => "Connect to the managers and the nodes, and check the setup",
         "how-do-i" => "The key and the command for each task",
         "troubleshooting" => "From a symptom to its cause",
         "switching" => "Coming from k9s, Portainer, swarmcli and others",
@@ -61,21 +61,18 @@ pub const TOPICS: &[Topic] = topics! {
         "tasks" => "Open a shell, run a command, copy files or forward a port",
         "services" => "Scale, change, stop and roll back a service",
         "rollouts" => "Roll out an image, with a canary if you like",
-        "stacks" => "Deploy a stack, and find drift",
-        "compose" => "Deploy current Compose files, and export a stack",
+        "stacks" => "Deploy and export a stack, and find drift",
         "secrets" => "Create and rotate secrets and configs",
         "volumes" => "Back up, restore and move data",
         "maintenance" => "Drain, reboot and rebalance nodes",
         "monitor" => "Get notified, and silence planned work",
         "wall" => "Put the Swarm on a wall display",
-        "recipes" => "Deploy from CI, compare with Git, alert by Telegram or email",
-        "agents" => "Let a script or a coding agent investigate",
+        "recipes" => "Deploy from CI, alert by email, let a script investigate",
     }
     "Concepts" in "concepts" {
         "views" => "The views, filters and the command palette",
         "rules" => "The problems that skep detects",
         "plans" => "How a change is previewed, confirmed and followed",
-        "nodes" => "How skep reaches the nodes",
     }
     "Reference" in "reference" {
         "keys" => "Key bindings",
@@ -85,10 +82,6 @@ pub const TOPICS: &[Topic] = topics! {
         "formats" => "JSON output, the audit log and Prometheus metrics",
         "security" => "What skep sends, runs, stores and masks",
         "limits" => "Known limitations, size limits and timeouts",
-    }
-    "Development" in "dev" {
-        "architecture" => "Layers, data flow and design decisions",
-        "performance" => "Measurements and how to reproduce them",
     }
 };
 

@@ -24,7 +24,7 @@ use crate::{
     CommandContext,
     shared::{
         apply::PlanApplier,
-        args::{ApplyArgs, ListArgs},
+        args::{ApplyArgs, ListArgs, filter_help},
         output::print,
         table::{format_columns, json_text},
     },
@@ -39,6 +39,7 @@ pub enum NetworkCommand {
     Check(NetworkCheckArgs),
     /// List the Swarm's networks
     #[command(visible_alias = "list")]
+    #[command(mut_arg("filter", filter_help("id, name, label, driver or scope")))]
     Ls(ListArgs),
     /// Create an overlay network
     Create(NetworkCreateArgs),

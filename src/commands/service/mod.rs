@@ -15,7 +15,7 @@ use crate::{
     logs::{self, LogsArgs},
     shared::{
         apply::PlanApplier,
-        args::{ApplyArgs, ConfirmArgs, Format, ListArgs},
+        args::{ApplyArgs, ConfirmArgs, Format, ListArgs, filter_help},
         job,
     },
 };
@@ -24,9 +24,10 @@ use crate::{
 #[derive(Debug, clap::Subcommand)]
 pub enum ServiceCommand {
     /// List services
-    #[command(visible_alias = "list")]
+    #[command(visible_alias = "list", mut_arg("filter", filter_help("id, name, label or mode")))]
     Ls(ListArgs),
     /// List the tasks of services
+    #[command(mut_arg("filter", filter_help("id, name, node or desired-state")))]
     Ps {
         /// Service names or IDs
         #[arg(value_name = "SERVICE", required = true)]

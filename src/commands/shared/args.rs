@@ -74,8 +74,7 @@ impl Format {
 /// The options of `skep service ls`, `skep service ps` and `skep network ls`.
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
-    /// Filter by id, name, label or mode (services), by id, name, node or desired-state (tasks), or
-    /// by id, name, label, driver or scope (networks)
+    /// The filters. Each command's help names its own keys.
     #[arg(long, short, value_name = "KEY=VALUE")]
     pub filter: Vec<String>,
     /// Print only IDs
@@ -90,6 +89,11 @@ pub struct ListArgs {
     /// Accepted for compatibility. IDs in JSON, images and errors are never truncated.
     #[arg(long)]
     pub no_trunc: bool,
+}
+
+/// Returns a function that describes `--filter` for a command that accepts `keys`.
+pub(crate) fn filter_help(keys: &'static str) -> impl FnOnce(Arg) -> Arg {
+    move |arg| arg.help(format!("Filter by {keys} (can be repeated)"))
 }
 
 /// Parses the value of `--verify`. An hour is the most of a log that a verification reads.
