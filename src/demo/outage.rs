@@ -90,7 +90,13 @@ pub(super) fn log_lines(image: &str) -> Option<&'static [&'static str]> {
             "POST /checkout 500 7ms",
             "GET /healthz 200 0ms",
         ]),
-        "redis" => Some(&["WARNING rejected a client without a password"]),
+        "redis" => Some(&[
+            "WARNING rejected a client without a password",
+            "- Accepted 10.0.1.{ms}:41{n}",
+            "- 0 clients connected, {n}208 bytes in use",
+            "- Client 10.0.1.{ms} closed the connection",
+            "* DB saved on disk",
+        ]),
         "shop/api" => Some(&["level=error msg=\"redis://cache:6379: NOAUTH Authentication \
             required\""]),
         _ => None,

@@ -86,7 +86,7 @@ async fn node_containers_are_polled_while_visible_and_have_logs() {
     assert!(live.text().contains("outside, mirror"), "{}", live.text());
     live.keys("/node-exporter\rl").await;
     live.wait_for("container on mgr-1").await;
-    live.wait_for("still alive").await;
+    live.wait_for("metrics collected").await;
     let before = list_count(&demo);
     live.run_for(Duration::from_secs(8)).await;
     assert!(list_count(&demo) <= before + 1, "polling should stop after leaving the view");

@@ -117,6 +117,22 @@ fn only_a_paced_demo_offers_and_starts_the_next_incident() {
 }
 
 #[test]
+fn hints_lead_through_a_deploy_and_a_clean_up_once_nothing_is_wrong() {
+    let shop_with = |image: &str| {
+        let mut c = cluster().manager("m1").service("shop_api", 1).service("shop_web", 2);
+        c.last().image = image.into();
+        c
+    };
+    let paced = StartupOptions { is_demo_paced: true, ..demo() };
+    let mut driver = open(&shop_with("shop/web:2.2"), paced, false);
+    let mut hints = ["3", "2", "/web<enter>"].map(|keys| hint_after(&mut driver, keys)).concat();
+
+    driver.send_deltas(shop_with("shop/web:2.3").deltas(2));
+    hints += &["", "3", "."].map(|keys| hint_after(&mut driver, keys)).concat();
+    insta::assert_snapshot!(hints);
+}
+
+#[test]
 fn hint_leads_back_from_the_details_of_another_problem() {
     let mut driver = open(&shop(), demo(), false);
     insta::assert_snapshot!(

@@ -3,7 +3,7 @@
 
 use serde_json::json;
 
-use super::find_standalone;
+use super::{find_standalone, log_scripts::log_script, stats::swing};
 use crate::{
     objects::ObjectKind,
     outage::{self, Outage},
@@ -19,116 +19,6 @@ pub(crate) struct ContainerLine {
     pub at: Nanos,
     pub stderr: bool,
     pub text: String,
-}
-
-struct LogScript {
-    interval: Nanos,
-    lines: &'static [&'static str],
-    exit_lines: &'static [&'static str],
-}
-
-/// An entry with several lines is logged at once. `{n}` is replaced with a number that varies.
-const BLOG_LINES: &[&str] = &[
-    "GET /posts/{n} 200 14ms",
-    "ERROR no thumbnail for post {n}",
-    "GET /feed.xml 200 6ms",
-    "TypeError: Cannot read properties of undefined (reading 'author')\n    \
-     at renderComment (/app/comments.js:88:31)\n    at renderPost (/app/posts.js:41:12)",
-    "GET /posts/{n}/comments 500 9ms",
-];
-
-fn log_script(image: &str) -> LogScript {
-    let name = image.split(['@', ':']).next().unwrap_or(image);
-    let name = name.rsplit('/').next().unwrap_or(name);
-    match name {
-        // Version 3.0 is a bad release that stays up.
-        "web" if image.contains(":3.0") => LogScript {
-            lines: &[
-                "GET / 200 14ms",
-                "ERROR TypeError: cart.total is not a function",
-                "GET /cart 500 3ms",
-            ],
-            ..log_script("web")
-        },
-        "web" => LogScript {
-            interval: SECOND * 4 / 10,
-            lines: &[
-                "GET / 200 12ms",
-                "GET /cart 200 31ms",
-                "POST /checkout 201 88ms",
-                "GET /static/app.js 304 1ms",
-                "GET /healthz 200 0ms",
-            ],
-            exit_lines: &["received SIGTERM, draining 3 connections", "bye"],
-        },
-        "api" => LogScript {
-            interval: SECOND * 7 / 10,
-            lines: &[
-                "level=info msg=\"order accepted\" id=8812 total=49.90",
-                "level=info msg=\"stock checked\" sku=hive-2 left=14",
-                "level=warn msg=\"slow query\" ms=412 table=orders",
-            ],
-            exit_lines: &[
-                "level=info msg=\"starting\" version=1.9",
-                "level=error msg=\"config: PAYMENT_URL is not set\"",
-                "panic: no payment provider",
-            ],
-        },
-        // Version 1.5 is a bad release that stays up. It adds an exception to the usual error.
-        "blog" => LogScript {
-            interval: SECOND,
-            lines: &BLOG_LINES[..if image.contains(":1.5") { 5 } else { 3 }],
-            exit_lines: &["INFO shutting down"],
-        },
-        "worker" => LogScript {
-            interval: SECOND,
-            lines: &["job 5521 done in 0.8s", "job 5522 done in 1.1s", "queue empty, waiting"],
-            exit_lines: &["connecting to redis:6379", "panic: redis: connection refused"],
-        },
-        "notification-dispatcher" | "invoice-renderer" => LogScript {
-            interval: SECOND * 2,
-            lines: &[
-                "level=info msg=\"message consumed\" queue=portal.outbound id={n}",
-                "level=info msg=\"delivered\" tenant=eu-{n} duration=182ms",
-            ],
-            exit_lines: &["level=info msg=\"shutting down\""],
-        },
-        "postgres" => LogScript {
-            interval: SECOND * 15,
-            lines: &[
-                "LOG:  checkpoint starting: time",
-                "LOG:  checkpoint complete: wrote 42 buffers",
-            ],
-            exit_lines: &["LOG:  received fast shutdown request"],
-        },
-        "proxy" | "traefik" => LogScript {
-            interval: SECOND * 2,
-            lines: &["10.0.0.7 - - \"GET / HTTP/2\" 200", "10.0.0.9 - - \"GET /api HTTP/2\" 200"],
-            exit_lines: &["stopping"],
-        },
-        "engine.journal" => LogScript {
-            interval: SECOND * 150,
-            lines: &[
-                "level=info msg=\"NetworkDB stats - netPeers:5 entries:42 Queue qLen:0\"",
-                "level=info msg=\"ignoring event\" module=libcontainerd topic=/tasks/delete",
-                "level=warning msg=\"memberlist: Refuting a suspect message\"",
-            ],
-            exit_lines: &[],
-        },
-        "kernel.journal" => LogScript {
-            interval: SECOND * 400,
-            lines: &[
-                "eth0: renamed from veth5c1d2e7",
-                "br0: port 3(veth4) entered forwarding state",
-            ],
-            exit_lines: &[],
-        },
-        _ => LogScript {
-            interval: SECOND * 5,
-            lines: &["alive", "still alive", "all is well"],
-            exit_lines: &["stopped"],
-        },
-    }
 }
 
 /// Returns the log source ID if `name` is one of a node's own logs, or the status of a site.
@@ -242,6 +132,17 @@ impl LogSource {
     }
 }
 
+/// Returns a clock that runs fast while the demo is busy, and slowly while it is quiet. Lines are
+/// evenly spaced on this clock, so their rate rises and falls together with the CPU usage.
+fn busy_time(at: Nanos) -> Nanos {
+    at + (swing(at) * SECOND as f64) as Nanos
+}
+
+/// Inverts [`busy_time`]. Each step reduces the error, because the swing is slower than the clock.
+fn real_time(busy: Nanos) -> Nanos {
+    (0..12).fold(busy, |at, _| at + busy - busy_time(at))
+}
+
 /// Returns the container's log lines from `since` to `now`, limited to the last `tail` lines.
 pub(crate) fn lines(
     now: Nanos,
@@ -261,7 +162,7 @@ pub(crate) fn lines(
     let exited = source.has_exited();
     let end = source.ended.unwrap_or(now);
     let from = since.max(started);
-    let count = |at: Nanos| (at - started).max(0) / script.interval;
+    let count = |at: Nanos| (busy_time(at) - busy_time(started)).max(0) / script.interval;
     let mut out = Vec::new();
     let exit_lines = if exited { script.exit_lines } else { &[] };
     // A container that fails immediately logs only its exit messages.
@@ -272,18 +173,20 @@ pub(crate) fn lines(
         let kept = tail.unwrap_or(usize::MAX).min(RETAINED_LINES);
         first = first.max(last - i64::try_from(kept).unwrap_or(i64::MAX));
         for k in first..last {
-            let at = started + k * script.interval;
+            let at = real_time(busy_time(started) + k * script.interval).max(started);
             let failing = source.outage.contains(&at).then(|| outage::log_lines(&source.image));
             let lines = failing.flatten().unwrap_or(script.lines);
             let text = lines[usize::try_from(k).unwrap_or(0) % lines.len()];
             let text = match source.stalled_at.filter(|start| at >= *start) {
-                Some(start) => {
-                    outage::stalled_line(&source.image, text, at < start + script.interval)
-                }
+                Some(start) => outage::stalled_line(&source.image, text, k == count(start) + 1),
                 None => text,
             };
             for (line, at) in text.lines().zip(at..) {
-                let text = line.replace("{n}", &(100 + k * 37 % 900).to_string());
+                // Each replica has its own numbers.
+                let seed = k + started / (SECOND / 3) % 1_000;
+                let text = line
+                    .replace("{n}", &(100 + seed * 37 % 900).to_string())
+                    .replace("{ms}", &(11 + seed * 29 % 53).to_string());
                 out.push(ContainerLine { at, stderr: text.contains("warn"), text });
             }
         }

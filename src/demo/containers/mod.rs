@@ -3,6 +3,7 @@
 pub(super) mod exec;
 pub(super) mod files;
 pub(super) mod helper;
+mod log_scripts;
 pub(super) mod logs;
 pub(super) mod stats;
 

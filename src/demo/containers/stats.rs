@@ -16,6 +16,8 @@ const LEAKING_SERVICE: &str = "mon_agent";
 const LEAKING_NODE: &str = "mgr-1";
 /// The memory that usage is scaled to for a task without a limit.
 const UNLIMITED_MEMORY: f64 = 256.0 * 1024.0 * 1024.0;
+/// The waves in the load, as their period in seconds and their share of the average.
+const WAVES: [(i64, f64); 3] = [(19, 0.1), (53, 0.25), (173, 0.2)];
 const PAGE_CACHE_BYTES: u64 = 2 << 20;
 
 /// The average load of a container.
@@ -36,9 +38,23 @@ fn load_of(image: &str) -> Load {
         "shop/worker" => (0.22, 0.48, 12e3, 30e3),
         "postgres" => (0.58, 0.66, 310e3, 1.8e6),
         "edge/proxy" | "traefik" => (0.06, 0.30, 640e3, 2e3),
+        "shop/blog" => (0.04, 0.52, 45e3, 0.0),
+        "redis" => (0.09, 0.61, 130e3, 40e3),
+        name if name.ends_with("/invoice-renderer") => (0.36, 0.58, 20e3, 250e3),
+        name if name.ends_with("/notification-dispatcher") => (0.05, 0.17, 35e3, 0.0),
         _ => (0.015, 0.35, 3e3, 1e3),
     };
     Load { cores, memory, network, disk }
+}
+
+/// Returns how many seconds of work the demo is ahead of its average load at the time `at`. It
+/// changes more slowly than time passes, so a counter that includes it never decreases.
+pub(super) fn swing(at: Nanos) -> f64 {
+    let wave = |(period, amplitude): (i64, f64)| {
+        let phase = (at % (period * SECOND)) as f64 / (period * SECOND) as f64;
+        amplitude * period as f64 / TAU * (TAU * phase).sin()
+    };
+    WAVES.into_iter().map(wave).sum()
 }
 
 fn memory_limit(task: &SimTask) -> Option<f64> {
@@ -61,7 +77,8 @@ pub(crate) fn node_load(sim: &Sim, node: &str) -> NodeLoad {
     for task in tasks.filter(|task| task.started > 0) {
         let load = load_of(&task.image);
         let end = if task.is_terminal() { task.since } else { sim.now };
-        total.cpu_seconds += load.cores * (end - task.started).max(0) as f64 / SECOND as f64;
+        let seconds = (end - task.started).max(0) as f64 / SECOND as f64;
+        total.cpu_seconds += load.cores * (seconds + swing(end) - swing(task.started));
         if !task.is_terminal() {
             total.cores += load.cores;
             total.memory += (memory_limit(task).unwrap_or(UNLIMITED_MEMORY) * load.memory) as u64;
@@ -104,11 +121,8 @@ pub(crate) fn stats(sim: &Sim, id: &str) -> ApiResult {
     // A number from 0 to 1 that makes the replicas of a service differ.
     let variation = f64::from(id.bytes().fold(0, u8::wrapping_add)) / 255.0;
     let wave = |period: f64| TAU * (seconds / period + variation);
-    // The integral of a rate that swings around `rate`. It never decreases.
-    let counter = |rate: f64| {
-        let swing = |period: f64| 0.35 * period / TAU * (1.0 + wave(period).sin());
-        (rate * (0.8 + 0.4 * variation) * (seconds + swing(47.0) + swing(173.0))) as u64
-    };
+    let busy_seconds = seconds + swing(sim.now) - swing(started);
+    let counter = |rate: f64| (rate * (0.8 + 0.4 * variation) * busy_seconds) as u64;
     let limit = task.and_then(memory_limit);
     let mut share = load.memory * (0.9 + 0.2 * variation + 0.04 * wave(97.0).sin());
     if task.is_some_and(|task| is_leaking(sim, task)) {

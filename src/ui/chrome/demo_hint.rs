@@ -5,6 +5,7 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
+use skep_cluster::Subject;
 use skep_config::Slot;
 use skep_triage::{Family, Problem, Remedy, SiteRequests, release::has_recent_rollout};
 
@@ -18,6 +19,11 @@ use crate::{
 
 /// How far skep's estimate of the manager's clock may be ahead of that clock, in nanoseconds.
 const CLOCK_TOLERANCE: i64 = 2_000_000_000;
+
+/// The service that the user is asked to update, its image until then, and the version to deploy.
+const RELEASED_SERVICE: &str = "shop_web";
+const OUTDATED_IMAGE: &str = "shop/web:2.2";
+const NEW_VERSION: &str = "2.3";
 
 /// Returns a problem's object and its condition, such as `shop_api is crashing`.
 fn summary(problem: &Problem) -> String {
@@ -53,7 +59,8 @@ fn suggestion(state: ScreenState<'_>) -> Option<(String, ActionKind, &str)> {
             return Some((ending, ActionKind::NextIncident, "start over"));
         }
         if cluster.settings.is_demo_paced {
-            return Some(("No problems".into(), ActionKind::NextIncident, "see the next incident"));
+            let next = ("No problems".into(), ActionKind::NextIncident, "see the next incident");
+            return Some(routine_work(state).unwrap_or(next));
         }
         let usage = ActionKind::GoTo(View::Usage);
         return (view != View::Usage).then(|| ("No problems".into(), usage, "see resource usage"));
@@ -102,6 +109,39 @@ fn suggestion(state: ScreenState<'_>) -> Option<(String, ActionKind, &str)> {
         None => summary(problem),
     };
     Some((situation, act, "move to it"))
+}
+
+/// Suggests a deploy and then a clean-up, between the first incident and the second.
+fn routine_work(state: ScreenState<'_>) -> Option<(String, ActionKind, &'static str)> {
+    let cluster = state.cluster;
+    if cluster.incident_started_at.is_some() || cluster.is_read_only() {
+        return None;
+    }
+
+    let service = cluster.model.store().service_by_name(RELEASED_SERVICE)?;
+    if service.image.starts_with(OUTDATED_IMAGE) {
+        let situation = format!("Version {NEW_VERSION} of {RELEASED_SERVICE} is ready");
+        if state.subject().as_ref().and_then(Subject::service) == Some(&service.id) {
+            return Some((situation, ActionKind::Update, "deploy it"));
+        }
+        if matches!(state.screens.view, View::Overview | View::Services) {
+            return Some((situation, ActionKind::Filter, "find the service"));
+        }
+        return Some((situation, ActionKind::GoTo(View::Services), "list the services"));
+    }
+
+    let has_cleaned_up = !cluster.operations.jobs.is_empty();
+    if has_cleaned_up {
+        return None;
+    }
+    let (act, purpose) = if state.screens.view != View::Nodes {
+        (ActionKind::GoTo(View::Nodes), "see the nodes")
+    } else if state.screens.preview.tab() == Tab::Tasks {
+        (ActionKind::NextTab, "see what fills it")
+    } else {
+        (ActionKind::Prune, "plan a clean-up")
+    };
+    Some(("Old images fill the leader's disk".into(), act, purpose))
 }
 
 /// Returns true once the lost node is back, which is the last incident of the demo.
