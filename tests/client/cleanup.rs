@@ -245,7 +245,7 @@ async fn nodes_reports_the_shares_of_every_simulated_host() {
     assert_eq!(code, 0, "{err}");
     let json: Value = serde_json::from_str(&out).unwrap();
     let nodes = json["nodes"].as_array().unwrap();
-    assert_eq!(nodes.len(), 6);
+    assert_eq!(nodes.len(), 8);
     for node in nodes {
         for field in ["cpu_percent", "mem_percent", "disk_percent"] {
             assert!(

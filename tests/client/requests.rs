@@ -14,6 +14,7 @@ const SERVICE: &str = "stack0_svc0001";
 const STACK: &str = "stack0";
 
 /// Each command, and the most requests that it may send. `logs` sends one for each of nine tasks.
+/// `nodes` reads the manager's host twice, which takes requests because the host is simulated.
 /// Each change has its own service, because a rollout in progress would cause a second plan.
 const COMMANDS: [(&str, usize); 14] = [
     ("service ls", 4),
@@ -23,7 +24,7 @@ const COMMANDS: [(&str, usize); 14] = [
     ("stack ls", 4),
     ("stack ps STACK", 5),
     ("stack services STACK", 4),
-    ("nodes", 3),
+    ("nodes", 6),
     ("df", 4),
     ("logs -n 20 SERVICE", 15),
     ("service scale -d -y stack0_svc0002=5", 22),

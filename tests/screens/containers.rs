@@ -473,7 +473,7 @@ fn container_page_opens_logs_and_help_and_explains_unavailable_keys() {
     send_containers(&mut driver, &c.nodes[1].id, &sample_containers(&c));
     driver.keys("/exporter<enter>d!");
     let screen = driver.screen(100, 30);
-    assert!(screen.contains("Select a running service or task"), "{screen}");
+    assert!(screen.contains("or a running service or task"), "{screen}");
     driver.keys("D");
     let screen = driver.screen(100, 30);
     assert!(screen.contains("D does nothing here."), "{screen}");

@@ -184,7 +184,7 @@ fn success_takes_one_line_and_reports_good_requests_only_while_no_site_fails() {
     let mut driver = roll_out_in(shop_and_blog, &Vec::new());
     driver.advance_secs(13);
     driver.send_deltas(Vec::new());
-    respond(&mut driver, |_| Some(repeated("GET / 200 3ms", 10, -20)));
+    assert_ne!(respond(&mut driver, |_| Some(repeated("GET / 200 3ms", 10, -20))), 0);
     driver.advance_secs(1);
     let card = |driver: &Driver| {
         let screen = driver.screen(160, 45);

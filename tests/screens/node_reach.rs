@@ -77,12 +77,14 @@ fn only_nodes_being_viewed_are_connected() {
     driver.screen(120, 40);
     driver.advance_secs(1);
     assert_eq!(requested_nodes(&driver).map(|nodes| nodes.len()), Some(3));
-    driver.keys("j1<tab>d");
-    driver.advance_secs(1);
-    assert_eq!(requested_nodes(&driver), Some(vec![id(&c, 1).to_string()]));
-    driver.keys("<esc>");
+    driver.keys("2");
     driver.advance_secs(1);
     assert_eq!(requested_nodes(&driver), Some(Vec::new()));
+    // At this size, the Overview has a meter for each node.
+    driver.keys("1");
+    driver.screen(120, 40);
+    driver.advance_secs(1);
+    assert_eq!(requested_nodes(&driver).map(|nodes| nodes.len()), Some(3));
 }
 
 #[test]

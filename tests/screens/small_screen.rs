@@ -100,7 +100,7 @@ fn footer_shows_the_daily_keys_where_they_apply() {
         driver_after(keys).screen(80, 24).lines().last().unwrap().contains(&format!(" {key} "))
     };
     assert!(['s', 'u', 'r', 'l'].into_iter().all(|key| has_key("2", key)) && !has_key("3", 's'));
-    assert!(has_key("4/shop_db<enter>", '!') && !has_key("3", '!'));
+    assert!(has_key("4/shop_db<enter>", '!') && has_key("3", '!') && !has_key("5", '!'));
     assert!(has_key("5", 'V') && has_key("5VV", 'V') && !has_key("2", 'V'));
 }
 

@@ -20,15 +20,16 @@ use skep_session::{
 
 pub use self::text::nodes_text;
 use crate::CommandContext;
-
-/// The time between the two readings that give the share of a host's CPUs.
-const CPU_PERIOD: Duration = Duration::from_millis(500);
 use crate::shared::{
     error::{UNKNOWN, WithExitCode},
     output::{print, print_notices},
     read_swarms::swarm_scope,
     table::json_text,
 };
+
+/// The time between the two readings that give the share of a host's CPUs. The kernel counts in
+/// steps of 10 ms, so a shorter period would be too coarse.
+const CPU_PERIOD: Duration = Duration::from_millis(250);
 
 /// The arguments of `skep nodes`.
 #[derive(Debug, clap::Args)]

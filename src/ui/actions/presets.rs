@@ -40,6 +40,7 @@ pub(crate) const PRESETS: &[Preset] = &[
             (ActionKind::HalfDown, LIST_VIEWS, &["Ctrl-f"]),
             (ActionKind::Form, LIST_VIEWS, &["Ctrl-e"]),
             (ActionKind::Rollback, EVERYWHERE, &["Ctrl-o"]),
+            (ActionKind::BrowseVolume, &[KeyContext::Table], &["Alt-o"]),
             (ActionKind::Pause, VIEWS, &["Ctrl-p"]),
             (ActionKind::Demote, EVERYWHERE, &["_"]),
         ],

@@ -49,6 +49,8 @@ const WIDE_MIN_WIDTH: u16 = 140;
 const WIDE_RIGHT_PERCENT: u16 = 38;
 /// The width of the Nodes pane without the names: its borders, and the role and tasks of each node.
 const NODES_WIDTH_WITHOUT_NAMES: u16 = 22;
+/// Like [`NODES_WIDTH_WITHOUT_NAMES`], with room for the bars of three meters.
+const METERS_WIDTH_WITHOUT_NAMES: u16 = 36;
 /// The width of the Services pane without the names: its borders, and the replicas, tag and update
 /// of each service.
 const SERVICES_WIDTH_WITHOUT_NAMES: u16 = 50;
@@ -330,7 +332,9 @@ impl Screens {
         let mut right = needs.nodes_width();
         if area.width >= WIDE_MIN_WIDTH {
             let spare = area.width.saturating_sub(needs.services_width());
-            right = right.max(spare.min(area.width / 10 * WIDE_RIGHT_PERCENT / 10));
+            let share = area.width / 10 * WIDE_RIGHT_PERCENT / 10;
+            let with_meters = needs.node_name_width.saturating_add(METERS_WIDTH_WITHOUT_NAMES);
+            right = right.max(spare.min(share.max(with_meters)));
         }
         area.width - right.min(area.width * 2 / 5)
     }

@@ -451,15 +451,30 @@ impl<'a> Grid<'_, 'a> {
         for (column, place) in placed.into_iter().rev() {
             let room = total.saturating_sub(start);
             let is_image = cells[column].iter().any(|cell| cell.name == Some(NameKind::Image));
-            let must_stay = self.are_columns_chosen
-                || self.drop_priority(column) == Some(0)
-                || is_image && room >= MIN_REASON_WIDTH;
-            if must_stay || room >= width {
+            if self.are_columns_chosen || self.drop_priority(column) == Some(0) || room >= width {
                 break;
+            }
+            if is_image {
+                // The rows in trouble may have much shorter images than the column allows.
+                let after_images = place.offset + self.width_in_trouble(cells, column, place) + 2;
+                let after_images = after_images.min(start);
+                if total.saturating_sub(after_images) >= MIN_REASON_WIDTH {
+                    return after_images;
+                }
             }
             start = place.offset;
         }
         start
+    }
+
+    /// Returns the width of the longest text in `column` among the rows that have a reason.
+    fn width_in_trouble(&self, cells: &[Vec<Cell<'_>>], column: usize, place: Placement) -> usize {
+        let neighbors = Vec::from_iter(cells[column].iter().map(|cell| &*cell.text));
+        let rows = cells[0].iter().zip(&cells[column]);
+        let in_trouble = rows.filter(|(glyph, _)| glyph.reason.is_some());
+        let widths =
+            in_trouble.map(|(_, cell)| text::width(&self.fit(cell, &neighbors, place).text));
+        widths.max().unwrap_or(0)
     }
 
     fn draw_cursor_and_marks(&self, body: Rect, buf: &mut Buffer) {

@@ -8,7 +8,7 @@ pub const EMPTY: &str = "─";
 /// The width of a percentage such as `100%`.
 pub const PERCENT_WIDTH: usize = 4;
 /// A shorter bar would say less than the percentage beside it.
-const MIN_BAR_WIDTH: usize = 4;
+const MIN_BAR_WIDTH: usize = 3;
 
 /// Returns the color for a share of a limit, where 1 is the whole limit.
 pub fn level_color(share: f64) -> Slot {

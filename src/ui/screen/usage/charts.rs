@@ -269,10 +269,13 @@ impl UsageCharts<'_> {
         if let Some(ceiling) = capacity.or(total.limit) {
             title.push((format!("of {}", metric.format(ceiling)), Slot::Dim));
         }
+        // The scale may be that of the limit, so it doesn't give the highest value.
+        let peak = history::peak(&values);
+        title.push((format!("· peak {}", metric.format(peak)), Slot::Dim));
 
         let mut limits = self.limits(metric, &values, total.limit);
         let max_limit = limits.iter().flatten().copied().reduce(f64::max);
-        let scale = history::axis_scale(metric, history::peak(&values), max_limit);
+        let scale = history::axis_scale(metric, peak, max_limit);
         for limit in &mut limits {
             limit.take_if(|limit| *limit > scale);
         }
