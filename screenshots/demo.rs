@@ -28,6 +28,7 @@ impl Demo {
         std::fs::write(home.path().join("skep/help-used"), "").unwrap();
         let mut command = CommandBuilder::new(exe);
         command.args(args);
+        command.cwd(Path::new(env!("CARGO_MANIFEST_DIR")).join("screenshots"));
         command.env("XDG_STATE_HOME", home.path());
         command.env("XDG_CONFIG_HOME", home.path());
         command.env("TERM", "xterm-256color");

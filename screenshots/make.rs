@@ -3,7 +3,8 @@
 //!
 //! Arguments select files by name, such as `demo` for the animation.
 //!
-//! Each screenshot runs `skep --demo` in a pseudo-terminal and saves the screen as SVG.
+//! Each screenshot runs `skep --demo` in a pseudo-terminal and saves the screen as SVG. The plan of
+//! `shop.yml` needs the docker CLI.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a tool for developers")]
 
@@ -54,7 +55,22 @@ const fn screenshot(
 }
 
 const SCREENSHOTS: &[Screenshot] = &[
-    screenshot("overview", (120, 36), 31.0, "", 0.5),
+    Screenshot {
+        scenario: "--demo=calm",
+        ..screenshot("overview", (160, 45), 4.0, "↓↓↓↓↓↓↓", 60.0)
+    },
+    screenshot("incident", (120, 36), 31.0, "", 0.5),
+    Screenshot {
+        scenario: "--demo=calm",
+        ..screenshot(
+            "deploy",
+            (100, 24),
+            4.0,
+            ":stack deploy shop.yml shop --resolve-image never\r",
+            5.0,
+        )
+    },
+    Screenshot { scenario: "--demo=calm", ..screenshot("disk", (100, 26), 4.0, "3~~~~~~.", 8.0) },
     screenshot("small", (80, 24), 31.0, "", 0.5),
     Screenshot {
         scenario: "--demo=calm",

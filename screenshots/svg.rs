@@ -1,6 +1,6 @@
 //! Draws terminal screens as SVG.
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, ops::RangeInclusive};
 
 /// A terminal's default foreground and background.
 pub type Colors = (&'static str, &'static str);
@@ -9,6 +9,11 @@ pub const DARK: Colors = ("#d7dae0", "#181a1f");
 pub const LIGHT: Colors = ("#24292f", "#ffffff");
 
 const CELL_SIZE: (f32, f32) = (8.4, 18.0);
+
+const BRAILLE: RangeInclusive<char> = '\u{2800}'..='\u{28ff}';
+/// The column and the row of the dot that each bit of a Braille character stands for.
+const BRAILLE_DOTS: [(u8, u8); 8] =
+    [(0, 0), (0, 1), (0, 2), (1, 0), (1, 1), (1, 2), (0, 3), (1, 3)];
 
 /// Wraps `content` in an image that is as large as a terminal of the given size.
 pub fn document((cols, rows): (u16, u16), (_, background): Colors, content: &str) -> String {
@@ -55,6 +60,8 @@ fn row(screen: &vt100::Screen, y: u16, (foreground, background): Colors) -> Stri
                 CELL_SIZE.1, style.1
             );
         }
+        out += &braille_dots(&text, (left, top), &style.0);
+        let text = text.replace(|c| BRAILLE.contains(&c), " ");
         if !text.trim().is_empty() {
             let weight = if style.2 { " font-weight=\"bold\"" } else { "" };
             let escaped = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
@@ -68,6 +75,25 @@ fn row(screen: &vt100::Screen, y: u16, (foreground, background): Colors) -> Stri
         }
     }
     out
+}
+
+/// Draws the Braille characters in `text` as dots. Few monospaced fonts have these characters, and
+/// a browser's substitutes are too wide.
+fn braille_dots(text: &str, (left, top): (f32, f32), color: &str) -> String {
+    let mut path = String::new();
+    for (index, c) in text.chars().enumerate().filter(|(_, c)| BRAILLE.contains(c)) {
+        for (bit, (column, row)) in BRAILLE_DOTS.into_iter().enumerate() {
+            if u32::from(c) >> bit & 1 == 1 {
+                let x = left + CELL_SIZE.0 * (index as f32 + (f32::from(column) + 0.5) / 2.0);
+                let y = top + CELL_SIZE.1 * (f32::from(row) + 0.5) / 4.0;
+                let _ = write!(path, "M{x:.1} {y:.1}h0");
+            }
+        }
+    }
+    if path.is_empty() {
+        return path;
+    }
+    format!("<path d=\"{path}\" stroke=\"{color}\" stroke-width=\"3\" stroke-linecap=\"round\"/>\n")
 }
 
 /// Returns a centered line of text in row `y`.

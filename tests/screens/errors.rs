@@ -182,9 +182,9 @@ fn shop_and_blog() -> Cluster {
 #[test]
 fn success_takes_one_line_and_reports_good_requests_only_while_no_site_fails() {
     let mut driver = roll_out_in(shop_and_blog, &Vec::new());
-    driver.advance_secs(13);
+    driver.advance_secs(21);
     driver.send_deltas(Vec::new());
-    assert_ne!(respond(&mut driver, |_| Some(repeated("GET / 200 3ms", 10, -20))), 0);
+    assert_ne!(respond(&mut driver, |_| Some(repeated("GET / 200 3ms", 10, -28))), 0);
     driver.advance_secs(1);
     let card = |driver: &Driver| {
         let screen = driver.screen(160, 45);

@@ -17,7 +17,7 @@ const LEAKING_NODE: &str = "mgr-1";
 /// The memory that usage is scaled to for a task without a limit.
 const UNLIMITED_MEMORY: f64 = 256.0 * 1024.0 * 1024.0;
 /// The waves in the load, as their period in seconds and their share of the average.
-const WAVES: [(i64, f64); 3] = [(19, 0.1), (53, 0.25), (173, 0.2)];
+const WAVES: [(i64, f64); 3] = [(47, 0.08), (211, 0.2), (613, 0.27)];
 const PAGE_CACHE_BYTES: u64 = 2 << 20;
 
 /// The average load of a container.

@@ -508,7 +508,7 @@ impl Screens {
             let traffic = self.preview.traffic.as_ref().filter(|_| subject.service().is_some());
             charts::draw_pane(
                 cluster,
-                charts::Charted::new(subject, traffic, cluster),
+                charts::Charted::new(subject, traffic, cluster).with_listed_figures(cluster),
                 frame,
                 area,
             );

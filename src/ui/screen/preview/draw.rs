@@ -57,7 +57,8 @@ impl Preview {
             (Tab::Disk, _) => self.draw_disk(cluster, frame, body),
             (Tab::Charts, _) => {
                 let charted =
-                    charts::Charted::new(&self.subjects[0], self.traffic.as_ref(), cluster);
+                    charts::Charted::new(&self.subjects[0], self.traffic.as_ref(), cluster)
+                        .with_listed_figures(cluster);
                 charts::draw(cluster, charted, frame, inner)
             }
             (Tab::Logs, _) | (_, None) => self.draw_log(cluster, frame, body),

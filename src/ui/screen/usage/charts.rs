@@ -77,13 +77,23 @@ fn marks(store: &Store, subject: &Subject) -> Vec<(Timestamp, Mark)> {
 pub(crate) struct Charted<'a> {
     pub subject: &'a Subject,
     pub traffic: Option<&'a SiteTraffic>,
+    /// The source of the current figures, if it is not `traffic`.
+    pub listed_traffic: Option<&'a SiteTraffic>,
     /// The reason for missing usage, unless the screen gives it elsewhere.
     pub notice: Option<Notice>,
 }
 
 impl<'a> Charted<'a> {
     pub fn new(subject: &'a Subject, traffic: Option<&'a SiteTraffic>, cluster: &Cluster) -> Self {
-        Self { subject, traffic, notice: cluster.sampling.notice(&cluster.model) }
+        let notice = cluster.sampling.notice(&cluster.model);
+        Self { subject, traffic, listed_traffic: None, notice }
+    }
+
+    /// Takes the current figures from the service's row, so that a screen doesn't show two rates.
+    pub fn with_listed_figures(self, cluster: &'a Cluster) -> Self {
+        let model = &cluster.model;
+        let listed_traffic = self.subject.service().and_then(|id| model.traffic.get(id, model.now));
+        Self { listed_traffic, ..self }
     }
 }
 
@@ -109,7 +119,7 @@ pub(crate) fn draw_pane(
 /// Draws the charts that have data, and says why usage is missing. Returns the legend.
 pub(crate) fn draw(
     cluster: &Cluster,
-    Charted { subject, traffic, notice }: Charted<'_>,
+    Charted { subject, traffic, listed_traffic, notice }: Charted<'_>,
     frame: &mut Frame<'_>,
     area: Rect,
 ) -> Line<'static> {
@@ -120,7 +130,12 @@ pub(crate) fn draw(
         .map(|metric| usage.of_host(metric).or_else(|| usage.with_limit(metric)));
     let network = usage.of_pair("Net", [("↓", Metric::NetworkIn), ("↑", Metric::NetworkOut)]);
     let disk = usage.of_pair("Disk", [("r ", Metric::DiskRead), ("w ", Metric::DiskWrite)]);
-    let requests = traffic.map(|traffic| RequestCharts::new(traffic, subject, store, now));
+    let mut requests = traffic.map(|traffic| RequestCharts::new(traffic, subject, store, now));
+    if let Some(requests) = &mut requests
+        && let Some(listed) = listed_traffic.filter(|listed| listed.stale_age(now).is_none())
+    {
+        requests.current = Some(listed.figures);
+    }
 
     let note = match (notice, &memory) {
         (Some(notice), None) => {

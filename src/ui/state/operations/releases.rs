@@ -75,7 +75,7 @@ impl Operations {
     }
 
     /// Returns the requests of the action of `follow`. A deploy shows them with its first service.
-    fn requests_of(&self, follow: &ActionTracker) -> Option<&FollowedRequests> {
+    pub(super) fn requests_of(&self, follow: &ActionTracker) -> Option<&FollowedRequests> {
         let all = self.release_requests.iter().map(|requests| &requests.followed);
         let mut earlier = all.filter(|requests| follow.started_at >= requests.started_at);
         earlier.find(|requests| requests.services.first() == follow.target.service())

@@ -10,6 +10,8 @@ use crate::state::cluster::Cluster;
 
 /// How long the panel shows a success.
 const DISPLAY_TIME: Duration = Duration::from_secs(15);
+/// How long the panel shows a rollout, which includes the first comparison of its access logs.
+const ROLLOUT_DISPLAY_TIME: Duration = Duration::from_secs(30);
 /// How long the panel shows the removal of a service, with the key that recreates it.
 const REMOVAL_DISPLAY_TIME: Duration = Duration::from_secs(120);
 
@@ -29,8 +31,13 @@ impl Cluster {
         };
 
         for follow in runner.follows.iter().filter(|follow| self.is_plain_success(follow)) {
-            let time =
-                if follow.has_removed_service() { REMOVAL_DISPLAY_TIME } else { DISPLAY_TIME };
+            let time = if follow.has_removed_service() {
+                REMOVAL_DISPLAY_TIME
+            } else if self.operations.requests_of(follow).is_some() {
+                ROLLOUT_DISPLAY_TIME
+            } else {
+                DISPLAY_TIME
+            };
             add(follow.started_at, &follow.title, time);
         }
         for stack in runner.stacks.iter().filter(|stack| self.is_plain_plan(stack)) {
