@@ -260,3 +260,30 @@ fn named_service_comes_first_even_if_its_errors_have_ended() {
     };
     assert_eq!([Target::Cluster, Target::find(&store, APP).unwrap()].map(first), [DB, APP]);
 }
+
+#[test]
+fn first_task_of_a_bad_release_is_not_blamed_as_an_odd_replica() {
+    let c = released(cluster().manager("m1").service("shop_api", 3), 100);
+    let first_new = c.tasks[3].id.clone();
+    let mut store = c.store();
+    let query =
+        ErrorQuery::recent(store.service_by_name("shop_api").unwrap(), &store, ago(900), NOW);
+    // The old tasks were still serving, and the other new ones have had no request yet.
+    let errors = answer(&query, |log| {
+        Some(if log.task == first_new {
+            pages(500, (100, 0))
+        } else if is_new_task(&c, log) {
+            Vec::new()
+        } else {
+            pages(200, (300, 10))
+        })
+    });
+    store.apply(Delta::Evidence(Reading::RecentErrors(errors.into_evidence())), NOW);
+
+    let answer = why(&store, &Target::Cluster);
+    let steps = answer.chains.iter().flat_map(|chain| &chain.next_steps).chain(&answer.next_steps);
+    let remedies = Vec::from_iter(steps.map(|step| step.remedy));
+    assert!(answer.severity().is_some(), "the failures should be reported");
+    assert!(!remedies.contains(&Remedy::RestartTask), "{remedies:?}");
+    assert!(rows(&answer).iter().all(|(_, fact)| *fact != "odd-replica"), "{:?}", rows(&answer));
+}

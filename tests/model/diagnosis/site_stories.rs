@@ -44,6 +44,8 @@ enum Trouble {
     /// The shop fails a third of its requests.
     PartialFailure,
     Slowdown,
+    /// No user sends a request.
+    Silence,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -98,9 +100,15 @@ impl Story {
         now: i64,
     ) -> (LogScan, usize) {
         let is_proxy = store.service(&query.service).unwrap().wiring.proxy.is_some();
-        let seconds = Vec::from_iter(
-            (-120..=now).filter(|second| is_proxy && Some(time(*second)) >= log.since),
-        );
+        let is_silent = |second: &i64| {
+            self.0
+                .iter()
+                .any(|(trouble, period)| *trouble == Trouble::Silence && period.contains(second))
+        };
+        let seconds =
+            Vec::from_iter((-120..=now).filter(|second| {
+                is_proxy && Some(time(*second)) >= log.since && !is_silent(second)
+            }));
         let mut grouper = ErrorGrouper::new(query.period.start().nanos()..=time(now).nanos());
         for &second in &seconds {
             for (address, router) in
@@ -336,6 +344,12 @@ fn partial_failure_is_one_outage_if_a_request_finds_it_before_the_log_can() {
     // skep's request at second 60 fails, and the next one succeeds. The reading of the log between
     // them has too few failures to detect.
     let story = Story(vec![(Trouble::PartialFailure, 56..170)]);
+    play(&story, &mut Rng::with_seed(7), Screen::Overview);
+}
+
+#[test]
+fn partial_failure_outlasts_a_pause_in_the_traffic() {
+    let story = Story(vec![(Trouble::Silence, 130..165), (Trouble::PartialFailure, 20..260)]);
     play(&story, &mut Rng::with_seed(7), Screen::Overview);
 }
 

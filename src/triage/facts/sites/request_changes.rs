@@ -185,8 +185,14 @@ impl Traffic {
         let paths: HashSet<NameId> = odd.iter().map(|request| request.path).collect();
         // A task that ran before or after this one can't be compared with it.
         let period = odd.first()?.at..=odd.last()?.at;
-        let comparable =
-            recent.iter().filter(|r| period.contains(&r.at) && paths.contains(&r.path));
+        // Neither can one of another version. The first task of a bad release would stand out.
+        let version = |request| self.replica(request).map(|replica| replica.is_current);
+        let own_version = version(odd.first()?);
+        let comparable = recent.iter().filter(|request| {
+            period.contains(&request.at)
+                && paths.contains(&request.path)
+                && version(request) == own_version
+        });
         let (own, others): (Vec<&LoggedRequest>, Vec<_>) =
             comparable.partition(|r| replica_key(r) == key);
         let failed_elsewhere =

@@ -136,11 +136,11 @@ fn continues(outage: &SiteOutage, signals: &Signals<'_>, now: Timestamp) -> bool
         && signals.log.is_some_and(|log| log.read_at < outage.last_seen)
         && outage.last_seen.age(now) < MAX_LOG_WAIT;
     // On a quiet site, a pause between two visitors looks like the end of the failures.
-    let awaits_visitor = signals
-        .log
-        .zip(outage.logged_failures)
-        .is_some_and(|(log, failures)| log.served_at < Some(failures.first))
-        && outage.last_seen.age(now) < MAX_LOG_WAIT;
+    let awaits_visitor = signals.log.zip(outage.logged_failures).is_some_and(|(log, failures)| {
+        // If only some requests failed, a success between them shows no recovery.
+        let is_intermittent = (failures.failed as f64) < failures.total as f64 * DOWN_SHARE;
+        log.served_at < Some(if is_intermittent { outage.last_seen } else { failures.first })
+    }) && outage.last_seen.age(now) < MAX_LOG_WAIT;
     // A new task doesn't prove that the site is back.
     let awaits_request = outage.logged_failures.is_none()
         && has_only_earlier_success(outage, signals)
