@@ -181,7 +181,13 @@ fn diff_section(
                 texts => {
                     let can_break = matches!(
                         field.kind,
-                        Kind::List(Element::Env | Element::Mount | Element::Network)
+                        Kind::List(
+                            Element::Config
+                                | Element::Env
+                                | Element::Mount
+                                | Element::Network
+                                | Element::Secret
+                        )
                     );
                     found.extend(texts.into_iter().map(|(text, is_removal)| Difference {
                         topic: field.topic,

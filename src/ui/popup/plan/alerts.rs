@@ -49,13 +49,21 @@ impl<'c> Alerts<'c> {
         dangers.map(|alert| alert.short.len()).sum::<usize>() + usize::from(has_others)
     }
 
-    /// Shows as many consequences as fit into `rows`, and then as much advice.
+    /// Shows as many consequences as fit into `rows`, and then as much advice. The advice for the
+    /// dangers comes before any lesser warning.
     pub fn fit(&self, rows: usize) -> FittedAlerts {
+        let is_danger = |alert: &&Alert| alert.severity == Severity::Danger;
+        let dangers = Vec::from_iter(self.alerts.iter().filter(is_danger));
+        let advice_rows: usize = dangers.iter().map(|own| own.full.len() - own.short.len()).sum();
         let height = |count: usize| {
             let lines: usize = self.alerts[..count].iter().map(|alert| alert.short.len()).sum();
             lines + usize::from(count < self.alerts.len())
         };
-        let count = (1..=self.alerts.len()).rfind(|count| height(*count) <= rows).unwrap_or(0);
+        let fits = |count: &usize| {
+            let reserved = if *count > dangers.len() { advice_rows } else { 0 };
+            height(*count) + reserved <= rows
+        };
+        let count = (1..=self.alerts.len()).rfind(fits).unwrap_or(0);
         let (shown, hidden) = self.alerts.split_at(count);
 
         let mut fitted = FittedAlerts::default();

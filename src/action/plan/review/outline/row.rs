@@ -184,14 +184,19 @@ impl ServiceRow {
     }
 
     /// Returns what the service's clients notice, in a few words. Only a wide table has room for
-    /// downtime next to a loss of data.
+    /// the kind of downtime next to a loss of data.
     pub(super) fn impact(&self, is_wide: bool) -> String {
-        if self.endangers_data && self.uptime.is_down() && is_wide {
-            return "goes down, may lose data".to_owned();
+        if !self.endangers_data {
+            return self.describe_uptime();
         }
-        if self.endangers_data {
+        if !self.uptime.is_down() {
             return "may lose data".to_owned();
         }
+        let downtime = if is_wide { self.describe_uptime() } else { "down".to_owned() };
+        format!("{downtime}, may lose data")
+    }
+
+    fn describe_uptime(&self) -> String {
         match self.uptime {
             Uptime::Down => "goes down",
             Uptime::MayStayDown => "may stay down",

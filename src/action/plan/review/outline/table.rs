@@ -124,7 +124,9 @@ impl Table<'_> {
                 line.0.extend(change.0);
                 if index == 0 {
                     let tasks = if row.tasks == 0 { "-".into() } else { row.tasks.to_string() };
-                    let impact = (Tone::Level(row.level()), &*row.impact(is_wide));
+                    // Only harm has a color. A service that stays up may still lose something.
+                    let level = row.level().max(Level::Neutral);
+                    let impact = (Tone::Level(level), &*row.impact(is_wide));
                     finish(&mut line, (Tone::Plain, &tasks), impact);
                 }
                 lines.push(std::mem::take(&mut line));
@@ -280,6 +282,18 @@ mod tests {
         for part in [name, "old.example/", "new.example/", ":1.9"] {
             assert!(text.contains(part), "{part}: {text}");
         }
+    }
+
+    #[test]
+    fn shortest_row_shows_that_a_secret_is_removed() {
+        let spec = |image: &str, secrets| json!({ "TaskTemplate": { "ContainerSpec": { "Image": image, "Secrets": secrets } } });
+        let name = "payment-gateway-password";
+        let before = spec("api:1", json!([{ "SecretName": name, "File": { "Name": name } }]));
+        let after = spec("api:2", json!([]));
+
+        let row = ServiceRow::of_specs("checkout-payments-api", [&before, &after], &[]);
+        let text = lines(&row, 1).concat();
+        assert!(text.contains(name) && text.contains("removed"), "{text}");
     }
 
     #[test]

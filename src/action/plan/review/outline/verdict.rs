@@ -258,6 +258,15 @@ fn harm_to_uptime(uptime: Uptime) -> Option<Harm> {
 
 /// Returns a clause for each kind of harm in the order of `services`, with its number of services.
 fn harm_clauses(services: &[ServiceRow], naming: Naming) -> Vec<(String, usize)> {
+    // A service counts only for its worst harm, so that the counts add up to the marked rows.
+    let harms_of = |row: &ServiceRow| {
+        let mut harms = harms_of(row);
+        if naming == Naming::Count {
+            harms.truncate(1);
+        }
+        harms
+    };
+
     let mut harms = Vec::new();
     for harm in services.iter().flat_map(harms_of) {
         if !harms.contains(&harm) {
