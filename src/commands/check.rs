@@ -218,12 +218,15 @@ fn summary(snapshot: &CheckInput, has_multiple: bool) -> String {
         problems => format!("{} problems, worst: {}", problems.len(), describe(problems[0])),
     };
     let status = Some(status).filter(|status| !status.is_empty());
-    let sites = site_tally(store, snapshot.at).describe().map(|tally| {
-        match snapshot.thresholds.site_requests {
-            SiteRequests::Always => tally,
-            SiteRequests::Interactive | SiteRequests::Never => "sites not tested".to_owned(),
+    let tally = site_tally(store, snapshot.at).describe();
+    let sites = match snapshot.thresholds.site_requests {
+        SiteRequests::Always => tally,
+        SiteRequests::Interactive | SiteRequests::Never => {
+            // Only a request or a log shows whether a published port is a site.
+            let has_ports = store.services().any(|service| !service.ports.is_empty());
+            (tally.is_some() || has_ports).then(|| "sites not tested".to_owned())
         }
-    });
+    };
     let unavailable = store.unavailable().summary().map(|summary| clean(&summary).into_owned());
     let skew = describe_clock_skew(snapshot.skew)
         .map(|skew| format!("local clock is {skew} (relative to the manager)"));
