@@ -6,7 +6,7 @@ use std::fmt::Write;
 use super::{
     containers::{self, stats},
     sim::{SECOND, Sim},
-    storage,
+    storage, tour,
 };
 
 const GIB: u64 = 1 << 30;
@@ -16,6 +16,8 @@ const BUSY_NODE: &str = "node-6";
 /// The disk of every node, and the part of it that the operating system takes.
 const DISK_BYTES: u64 = 16 * GIB;
 const SYSTEM_BYTES: u64 = 5 * GIB;
+/// What makes the leader's disk nearly full in the tour, until its old images are removed.
+const FILLER_BYTES: u64 = 4_200 << 20;
 
 /// Returns the metrics of `node`, and the sizes of its logs.
 pub(super) fn report(sim: &Sim, node: &str) -> String {
@@ -33,6 +35,7 @@ pub(super) fn report(sim: &Sim, node: &str) -> String {
     let stored = storage::stored_bytes(sim, node) + logs.iter().map(|(_, size)| size).sum::<u64>();
     // A generated Swarm can have thousands of containers on a node, which must not look full.
     let disk = DISK_BYTES.max((SYSTEM_BYTES + stored) * 4 / 3);
+    let stored = stored + if tour::fills_disk(sim, node) { FILLER_BYTES } else { 0 };
 
     let mut report = format!(
         "@stat\ncpu {busy} 0 0 {} 0\n@loadavg\n{load:.2} {load:.2} {load:.2}\n@uptime\n{uptime:.0}\n\
@@ -41,7 +44,7 @@ pub(super) fn report(sim: &Sim, node: &str) -> String {
         memory >> 10,
         memory.saturating_sub(own_memory + tasks.memory).max(memory / 4) >> 10,
         disk >> 10,
-        (disk - SYSTEM_BYTES - stored) >> 10,
+        disk.saturating_sub(SYSTEM_BYTES + stored) >> 10,
     );
     for (id, size) in logs {
         let _ = writeln!(report, "{} {id:.12}", size >> 10);

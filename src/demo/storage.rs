@@ -94,6 +94,10 @@ pub(super) fn images(sim: &Sim, node: &str) -> BTreeMap<String, i64> {
     for (name, age) in LEFTOVER_IMAGES.into_iter().filter(|_| node == sim.leader()) {
         images.insert(name.to_owned(), age);
     }
+    // The clean-up that the tour suggests should succeed.
+    if sim.tour_position.is_some() {
+        images.remove(PARENT_IMAGE);
+    }
     if let Some(node) = sim.nodes.get(node) {
         images.extend(node.images.iter().map(|name| (name.clone(), DEFAULT_AGE_DAYS)));
     }

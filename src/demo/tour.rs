@@ -67,6 +67,12 @@ pub(super) fn advance(sim: &mut Sim) {
     (INCIDENTS[next].start)(sim);
 }
 
+/// Returns true if the disk of `node` is nearly full. That follows the user's first deploy.
+pub(super) fn fills_disk(sim: &Sim, node: &str) -> bool {
+    let has_deployed = sim.find_service("shop_web").is_some_and(|web| web.previous.is_some());
+    sim.tour_position == Some(0) && has_deployed && node == sim.leader()
+}
+
 /// Attaches the blog to the proxy's network, or detaches it.
 fn connect_blog(sim: &mut Sim, is_connected: bool) {
     let public = json!(sim.object_id_by_name(ObjectKind::Network, "edge_public"));

@@ -7,7 +7,7 @@ use ratatui::{
 };
 use skep_cluster::Subject;
 use skep_config::Slot;
-use skep_triage::{Family, Problem, Remedy, SiteRequests, release::has_recent_rollout};
+use skep_triage::{Family, Problem, Remedy, RuleId, SiteRequests, release::has_recent_rollout};
 
 use crate::{
     actions::{ActionKind, action, views::View},
@@ -52,6 +52,13 @@ fn suggestion(state: ScreenState<'_>) -> Option<(String, ActionKind, &str)> {
     let is_fixable = |problem: &&Problem| {
         !cluster.is_read_only() && problem.remedies.iter().any(|(r, _)| *r == Remedy::Rollback)
     };
+    let has_only_full_disks = cluster.active_problems().all(|p| p.rule == RuleId::NodeDiskLow);
+    if cluster.settings.is_demo_paced
+        && has_only_full_disks
+        && let Some(work) = routine_work(state)
+    {
+        return Some(work);
+    }
     let fixable = cluster.active_problems().find(is_fixable);
     let Some(problem) = fixable.or_else(|| cluster.active_problems().next()) else {
         if has_story_ended(cluster) {
@@ -59,8 +66,7 @@ fn suggestion(state: ScreenState<'_>) -> Option<(String, ActionKind, &str)> {
             return Some((ending, ActionKind::NextIncident, "start over"));
         }
         if cluster.settings.is_demo_paced {
-            let next = ("No problems".into(), ActionKind::NextIncident, "see the next incident");
-            return Some(routine_work(state).unwrap_or(next));
+            return Some(("No problems".into(), ActionKind::NextIncident, "see the next incident"));
         }
         let usage = ActionKind::GoTo(View::Usage);
         return (view != View::Usage).then(|| ("No problems".into(), usage, "see resource usage"));
@@ -130,8 +136,7 @@ fn routine_work(state: ScreenState<'_>) -> Option<(String, ActionKind, &'static 
         return Some((situation, ActionKind::GoTo(View::Services), "list the services"));
     }
 
-    let has_cleaned_up = !cluster.operations.jobs.is_empty();
-    if has_cleaned_up {
+    if cluster.operations.cleanup.is_some() {
         return None;
     }
     let (act, purpose) = if state.screens.view != View::Nodes {
