@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use skep_action::plan::{
     Severity,
     cleanup::{
-        Candidate, CleanupPlan, CleanupProgress, PruneOptions, Removal, RemovalOutcome,
+        Candidate, CleanupPlan, CleanupProgress, KeepReason, PruneOptions, Removal, RemovalOutcome,
         StoredObject,
     },
 };
@@ -94,6 +94,10 @@ pub async fn run(cx: &CommandContext<'_>, args: &PruneArgs) -> Result<u8> {
             .push((Severity::Note, "Add --build-cache to prune the build cache.".into()));
     }
     let is_empty = plan.removals.is_empty();
+    if is_empty && plan.count_kept(KeepReason::Local) > 0 {
+        let advice = "Add --include-local to remove images that may exist in no registry.";
+        outline.warnings.push((Severity::Note, advice.into()));
+    }
     if is_empty && !args.json {
         print(&format!("{}\n", clean(&plan.summary())))?;
         print_notices(&Vec::from_iter(outline.warnings.iter().map(|(_, text)| text.clone())));

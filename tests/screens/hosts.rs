@@ -106,6 +106,23 @@ fn hosts_are_read_often_only_while_their_meters_are_on_screen() {
 }
 
 #[test]
+fn connected_hosts_are_read_now_and_then_in_any_view() {
+    let reads = |driver: &Driver| {
+        let is_read =
+            |command: &&Command| matches!(command, Command::PollNode(id) if *id == node("n2"));
+        commands(driver).filter(is_read).count()
+    };
+    let mut driver = nodes_view();
+    assert_eq!(reads(&driver), 0, "a host on screen is polled anyway");
+    driver.keys("2");
+    driver.advance_secs(100);
+    assert_eq!(reads(&driver), 1);
+    driver.advance_secs(30);
+    driver.send_deltas(Vec::new());
+    assert_eq!(reads(&driver), 2);
+}
+
+#[test]
 fn tasks_tab_attributes_the_rest_of_the_host_only_if_all_containers_are_known() {
     let mut driver = nodes_view();
     let respond = |driver: &mut Driver, cpu: Option<f64>| {

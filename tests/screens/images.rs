@@ -242,6 +242,8 @@ fn volume_is_removed_from_one_node_after_its_name_is_typed() {
     respond_with_volumes(&mut driver, &["m1", "n2"], None);
     driver.keys("/old<enter><delete>");
     respond_with_volumes(&mut driver, &["m1", "n2"], None);
+    assert_line(&driver, 80, &["copies on m1, n2"]);
+    driver.keys("<tab>");
     assert_line(&driver, 80, &["remove volume old from m1"]);
     driver.keys("y<enter>");
     assert!(applied(&driver).is_none());

@@ -232,8 +232,8 @@ pub fn disk_full(cx: &Context<'_>, node: &Node) -> Option<Finding> {
                 running tasks can't write to disk.",
             )
             .tasks(cx, failed)
-            .remedy(Remedy::Prune, "remove unused images to free up space")
             .remedy(Remedy::Disk, "see what uses the space")
+            .remedy(Remedy::Prune, "remove unused images to free up space")
             .remedy(Remedy::Drain, "drain it until space is available"),
     )
 }

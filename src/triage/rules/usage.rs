@@ -179,8 +179,8 @@ pub fn node_disk_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
                 full. Old images and container logs are the usual cause."
                 ))
                 .fact(host.at, amount)
-                .remedy(Remedy::Prune, "remove unused images")
-                .remedy(Remedy::Disk, "see what uses the space");
+                .remedy(Remedy::Disk, "see what uses the space")
+                .remedy(Remedy::Prune, "remove unused images");
         Some(finding)
     })
 }

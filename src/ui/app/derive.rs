@@ -164,6 +164,9 @@ impl App {
         let cluster = &mut self.clusters[index];
         cluster.model.observer.count_requests_of(listed);
         cluster.subscribe(services, (nodes, metered), container_node);
+        if is_shown || self.multi_cluster.active == Some(MultiClusterView::Wall) {
+            cluster.read_connected_hosts();
+        }
         if self.multi_cluster.active.is_none() {
             cluster.model.cpu_sparkline_scale = cpu_scale(&sampled, &cluster.model);
         }

@@ -139,12 +139,12 @@ impl Operator<'_> {
                     let marks = PruneMarks::new(request, self.cluster);
                     self.popups.push(Popup::PruneMarks(Box::new(marks)));
                 }
-                Some(PendingOperation::RemoveContainer(node, id)) => match self
-                    .plan_container_removal(&node, &id)
-                {
-                    Ok(plan) => self.review(CleanupReview { plan, alternatives: Vec::new() }, None),
-                    Err(reason) => self.cluster.show_sticky_toast(reason),
-                },
+                Some(PendingOperation::RemoveContainer(node, id)) => {
+                    match self.plan_container_removal(&node, &id) {
+                        Ok(plan) => self.review(CleanupReview::new(plan), None),
+                        Err(reason) => self.cluster.show_sticky_toast(reason),
+                    }
+                }
                 Some(PendingOperation::RemoveVolume(name, nodes)) => {
                     self.open_volume_plans(&name, &nodes);
                 }
@@ -178,6 +178,7 @@ impl Operator<'_> {
         let store = self.cluster.model.live();
         let storage = &self.cluster.model.storage;
         let mut plans = Vec::new();
+        let mut has_stale_copy = false;
         let mut refusal = format!("No reachable node has the volume {name}.");
         let mut nodes = nodes.to_vec();
         nodes.shared_sort_by_key(|node| store.stale_copy(name, node).is_none());
@@ -193,14 +194,20 @@ impl Operator<'_> {
                 containers.unwrap_or_default(),
                 store,
             ) {
-                Ok(plan) => plans.push(plan),
+                Ok(plan) => {
+                    has_stale_copy |= store.stale_copy(name, node).is_some();
+                    plans.push(plan);
+                }
                 Err(in_use) => refusal = in_use.to_string(),
             }
         }
         if plans.is_empty() {
             self.cluster.show_sticky_toast(refusal);
         } else {
-            self.review(CleanupReview { plan: plans.remove(0), alternatives: plans }, None);
+            // Without a stale copy, nothing shows which one the user means.
+            let needs_choice = plans.len() > 1 && !has_stale_copy;
+            let plan = plans.remove(0);
+            self.review(CleanupReview { plan, alternatives: plans, needs_choice }, None);
         }
     }
 

@@ -33,6 +33,11 @@ use crate::{
 const FIXED_WIDTH: usize = 16;
 /// The width of the tabs and the borders in the title.
 const TABS_WIDTH: usize = 58;
+/// What the list of logs says before the user restarts a service in order to free space.
+const LOG_NOTES: [&str; 2] = [
+    " Rotation limits the logs of new tasks, but frees no space now. The log of",
+    " a replaced task stays until Swarm drops that task from its history.",
+];
 
 #[derive(Debug)]
 pub struct DiskItems {
@@ -167,15 +172,15 @@ impl PopupBehavior for DiskItems {
         let cluster = below.cluster;
         clear(cluster, frame, area);
         let inner = draw_border(cluster, frame, area, self.title(cluster, area.width), true);
-        let body = Rect { height: inner.height.saturating_sub(1), ..inner };
+        let notes = if self.kind == DiskKind::Logs { &LOG_NOTES[..] } else { &[] };
+        let footer_height = (notes.len() as u16 + 1).min(inner.height);
+        let body = Rect { height: inner.height - footer_height, ..inner };
         let items = self.items(cluster);
         let cursor = self.cursor.within(items.as_ref().map_or(0, Vec::len));
         let selected = items.as_ref().and_then(|items| items.get(cursor.index));
-        draw_lines(
-            frame,
-            Rect { y: body.bottom(), height: 1, ..inner },
-            vec![self.keys(selected, cluster)],
-        );
+        let notes = notes.iter().map(|note| Line::styled(*note, cluster.style(Slot::Dim)));
+        let footer = notes.chain([self.keys(selected, cluster)]).collect();
+        draw_lines(frame, Rect { y: body.bottom(), height: footer_height, ..inner }, footer);
 
         let Some(items) = items.as_ref().filter(|items| !items.is_empty()) else {
             let contents = DiskContents::of(&self.node, &cluster.model);

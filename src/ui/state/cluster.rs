@@ -8,6 +8,7 @@ use ratatui::style::Style;
 use skep_action::{follow::ActionTracker, plan::Target};
 use skep_cluster::{
     EntryLevel, NodeId, ServiceId, Subject, Timestamp, grant::ClusterNo, spec::SpecVersion,
+    usage::MAX_SAMPLED_NODES,
 };
 use skep_config::Slot;
 use skep_session::{
@@ -315,6 +316,22 @@ impl Cluster {
             self.subscriptions.set_container_node(container_node),
         ];
         self.send_commands(commands.into_iter().flatten());
+    }
+
+    /// Reads the hosts of the manager and of the nodes that are connected anyway, now and then.
+    pub(crate) fn read_connected_hosts(&mut self) {
+        let store = self.model.live();
+        if !self.is_live() || !store.is_loaded() {
+            return;
+        }
+        let is_connected = |id: &&NodeId| {
+            id.as_str() == &*store.info().manager_id
+                || self.model.node_status(id).is_some_and(|status| status.access.is_connected())
+        };
+        let connected = self.model.order.nodes.iter().filter(is_connected).take(MAX_SAMPLED_NODES);
+        let connected = connected.cloned().collect();
+        let commands = self.subscriptions.read_hosts(connected, self.now());
+        self.send_commands(commands);
     }
 
     /// Returns those of `nodes` that skep tries to read without prompting. `skep demo-serve` has

@@ -1,6 +1,6 @@
 //! Tells a session what is on screen, and avoids repeating what the session already knows.
 
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
 use skep_base::sort::SharedSort;
 use skep_cluster::{NodeId, ServiceId, Timestamp};
@@ -8,12 +8,17 @@ use skep_session::Command;
 
 /// Minimum interval between user activity notifications to the session.
 const ACTIVITY_INTERVAL: Duration = Duration::from_secs(5);
+/// The time between two readings of a host that is not on screen. It is shorter than the time for
+/// which a reading is valid.
+const HOST_INTERVAL: Duration = Duration::from_secs(120);
 
 /// What the session was last asked to watch. Each method returns a command only if one is needed.
 #[derive(Default)]
 pub(super) struct Subscriptions {
     services: Vec<ServiceId>,
     nodes: Vec<NodeId>,
+    /// When each host that is not on screen was last read.
+    host_reads: HashMap<NodeId, Timestamp>,
     container_node: Option<NodeId>,
     shows_meters: bool,
     is_background: bool,
@@ -40,6 +45,19 @@ impl Subscriptions {
     /// Sets whether those nodes have meters on screen.
     pub fn set_meters(&mut self, shows_meters: bool) -> Option<Command> {
         update(&mut self.shows_meters, shows_meters).map(Command::ShowMeters)
+    }
+
+    /// Reads those of the `connected` hosts that are due, so that a full disk is noticed in any view.
+    pub fn read_hosts(&mut self, connected: Vec<NodeId>, now: Timestamp) -> Vec<Command> {
+        self.host_reads.retain(|_, read_at| read_at.age(now) < HOST_INTERVAL);
+        let mut commands = Vec::new();
+        for node in connected {
+            if !self.nodes.contains(&node) && !self.host_reads.contains_key(&node) {
+                self.host_reads.insert(node.clone(), now);
+                commands.push(Command::PollNode(node));
+            }
+        }
+        commands
     }
 
     /// Sets the node whose containers are listed.

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use skep_action::plan::{
-    Confirmation, PlanOutline,
+    Confirmation, PlanOutline, Severity,
     cleanup::{Candidate, CleanupPlan, MissingSpecs, PruneOptions},
 };
 use skep_base::text::format_duration_exact;
 use skep_cluster::NodeId;
 
 use crate::{
-    actions::ActionKind,
+    actions::{ActionKind, KeyContext},
     popup::{
         behavior::Reaction,
         request::OperatorRequest,
@@ -49,7 +49,7 @@ impl PruneReview {
         let plan = CleanupPlan::prune(cluster.no, nodes, &storage.images.by_node, &rules, store)?
             .with_disk_usage(nodes, &storage.prune_usage, &rules, store)
             .with_marked(marked);
-        Ok(Self { request, cleanup: CleanupReview { plan, alternatives: Vec::new() } })
+        Ok(Self { request, cleanup: CleanupReview::new(plan) })
     }
 }
 
@@ -61,7 +61,16 @@ fn next_age(current: Duration) -> Duration {
 
 impl Review for PruneReview {
     fn outline(&self, cluster: &Cluster) -> PlanOutline {
-        self.cleanup.outline(cluster)
+        let mut outline = self.cleanup.outline(cluster);
+        if self.cleanup.plan.removals.is_empty() {
+            let key = cluster.key_hint_in(ActionKind::PruneData, KeyContext::Plan);
+            let advice = format!(
+                "Stopped containers and unused volumes are not included. {key} lists them with \
+                 their sizes."
+            );
+            outline.warnings.push((Severity::Note, advice));
+        }
+        outline
     }
 
     fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {

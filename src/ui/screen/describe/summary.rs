@@ -6,10 +6,11 @@ use ratatui::text::{Line, Span};
 use serde_json::Value;
 use skep_base::{
     sort::SharedSort,
-    text::{format_bytes, format_cpus},
+    text::{format_bytes, format_cpus, name_list},
 };
 use skep_cluster::{
-    Node, ServiceId, StatePart, Subject, Task,
+    Node, NodeId, ServiceId, StatePart, Subject, Task,
+    hosts::StoredVolume,
     usage::{Measurement, Metric, Sample},
 };
 use skep_config::Slot;
@@ -113,6 +114,9 @@ impl PageBuilder<'_> {
                 let nodes = volume.into_iter().flat_map(|volume| store.nodes_with_volume(volume));
                 let names = Vec::from_iter(nodes.map(|node| store.hostname(node)));
                 self.user_rows(store.users_of(subject));
+                if store.users_of(subject).is_empty() {
+                    self.containers_with(name);
+                }
                 if !names.is_empty() {
                     self.note(&text::clean(&format!("Has been mounted on {}", names.join(", "))));
                 }
@@ -238,6 +242,22 @@ impl PageBuilder<'_> {
             self.note("No tasks run on this node.");
         }
         self.note_omitted(count, MAX_ROWS);
+    }
+
+    /// Adds the nodes on which a container outside Swarm mounts the volume `name`.
+    fn containers_with(&mut self, name: &str) {
+        let model = &self.cluster.model;
+        let is_mounted = |volume: &StoredVolume| {
+            *volume.name == *name && volume.containers > volume.exited_tasks.len()
+        };
+        let has_container = |node: &&NodeId| {
+            model.storage.volumes.on(node).unwrap_or_default().iter().any(is_mounted)
+        };
+        let nodes = model.order.nodes.iter().filter(has_container);
+        let nodes = name_list(nodes.map(|node| model.node_name(node)));
+        if !nodes.is_empty() {
+            self.note(&text::clean(&format!("A container outside Swarm mounts it on {nodes}.")));
+        }
     }
 
     /// Adds the services that use an object.

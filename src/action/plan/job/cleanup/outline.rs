@@ -5,7 +5,10 @@ use skep_base::{
     text::{format_bytes, name_list, pluralize},
 };
 
-use super::removals::{CleanupPlan, Removal, StoredObject, count_objects, total_size};
+use super::{
+    KeepReason,
+    removals::{CleanupPlan, Removal, StoredObject, count_objects, total_size},
+};
 use crate::plan::{
     review::{OutlineLine, PlanOutline},
     risk::Severity,
@@ -87,9 +90,23 @@ impl CleanupPlan {
         format!("Removes {objects} from {nodes}{}.", freed.unwrap_or_default())
     }
 
+    /// Counts the images that stay, and those of them that an option of the prune would remove.
     fn describe_kept(&self) -> Option<String> {
-        (!self.kept.is_empty())
-            .then(|| format!("{}.", pluralize(self.kept.len(), "image stays", "images stay")))
+        if self.kept.is_empty() {
+            return None;
+        }
+        let all = pluralize(self.kept.len(), "image stays", "images stay");
+        let describe = |reason: KeepReason| {
+            let count = self.count_kept(reason);
+            (count > 0).then(|| format!("{count} {}", reason.label()))
+        };
+        let optional = [KeepReason::Recent, KeepReason::Local].into_iter().filter_map(describe);
+        let optional = Vec::from_iter(optional).join(", ");
+        Some(if optional.is_empty() { format!("{all}.") } else { format!("{all} ({optional}).") })
+    }
+
+    pub fn count_kept(&self, reason: KeepReason) -> usize {
+        self.kept.iter().filter(|image| image.reason == reason).count()
     }
 
     fn describe_blocking_containers(&self) -> Option<String> {

@@ -2,7 +2,7 @@
 
 use skep_cluster::{Store, grant::ClusterNo};
 
-use super::{operation::TaskOperation, warning::TaskWarning};
+use super::{ReadKind, VolumeRead, operation::TaskOperation, warning::TaskWarning};
 use crate::plan::{
     effects::{RequestGap, Uptime},
     job::{
@@ -69,7 +69,8 @@ impl TaskPlan {
             verb: match self.operation {
                 TaskOperation::Restart(_) => "restart",
                 TaskOperation::Run(_) | TaskOperation::ExecAll(_) => "run",
-                TaskOperation::Copy(_) => "copy",
+                TaskOperation::Copy(_)
+                | TaskOperation::Browse(VolumeRead { kind: ReadKind::CopyTo(_), .. }) => "copy",
                 TaskOperation::Transfer(_) => "start",
                 TaskOperation::Browse(_) => "read",
             },
