@@ -108,7 +108,7 @@ fn scale_key_on_a_problem_targets_the_stopped_dependency() {
     let mut driver = Driver::new(&c, false);
     driver.keys("7");
     let screen = driver.screen(120, 40);
-    assert!(line(&screen, " Fix: ").contains("s scale shop_db to 1"), "{screen}");
+    assert!(line(&screen, " Fix: ").contains("[s] scale shop_db to 1"), "{screen}");
     driver.keys("s");
     let mut db = document("shop_db", 0);
     db.spec["TaskTemplate"]["Networks"] = serde_json::json!([{ "Target": "id-of-back" }]);
@@ -155,12 +155,12 @@ fn read_only_mode_hides_the_keys_of_steps_that_write() {
         driver.keys("7");
         driver.screen(120, 40)
     };
-    assert!(offers(false).contains("r roll back"));
+    assert!(offers(false).contains("[r] roll back"));
     let screen = offers(true);
     assert!(
         !screen.contains("rollback")
-            && !screen.contains("r roll back")
-            && screen.contains("l read")
+            && !screen.contains("[r] roll back")
+            && screen.contains("[l] read")
     );
 }
 

@@ -46,10 +46,10 @@ pub fn completed_services_are_not_reported(lab: &Lab) {
     assert_eq!(lab.skep(1, &["check"]).0, 0);
     let mut tui = open_tui(lab, 1);
     tui.keys("2");
-    tui.wait_for_line(SHORT_TIMEOUT, &["·", "backup", "0/1 1 done"]);
-    tui.wait_for_line(SHORT_TIMEOUT, &["·", "migrate", "0/1 1 done"]);
-    tui.wait_for_line(SHORT_TIMEOUT, &["·", "everywhere", "0/5 5 done"]);
-    tui.wait_for_line(SHORT_TIMEOUT, &["·", "cron", "0/1 next in 23h"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["●", "backup", "0/1 1 done"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["●", "migrate", "0/1 1 done"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["●", "everywhere", "0/5 5 done"]);
+    tui.wait_for_line(SHORT_TIMEOUT, &["●", "cron", "0/1 next in 23h"]);
     tui.wait_until(SHORT_TIMEOUT, "no tasks are reported missing", |s| !s.contains("missing"));
     tui.quit();
     // Only the most recent run counts.

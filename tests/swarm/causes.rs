@@ -166,10 +166,12 @@ fn predicted_failures_come_true(lab: &Lab) {
         ("faulty_foreign", "s390x"),
         ("faulty_own", "calls own"),
         ("faulty_path", "PW_FILE"),
-        ("faulty_mode", "can't read secret faulty_pw"),
+        ("faulty_mode", "can't read secret"),
     ];
-    let names_all = |text: &str| {
+    // The plan is about one stack, so it omits that stack's prefix.
+    let names_all = |text: &str, omitted_prefix: &str| {
         let names = |(service, cause): &(&str, &str)| {
+            let service = service.trim_start_matches(omitted_prefix);
             text.lines().any(|line| line.contains(service) && line.contains(cause))
         };
         expected.iter().all(names)
@@ -178,15 +180,15 @@ fn predicted_failures_come_true(lab: &Lab) {
     let mut plan = String::new();
     wait(LONG_TIMEOUT, "the plan names every fault", || {
         plan = skep(&[&["stack", "plan"], &stack[..]].concat());
-        names_all(&plan)
+        names_all(&plan, "faulty_")
     });
-    assert!(!plan.lines().any(|line| line.starts_with("! faulty_fine")), "{plan}");
+    assert!(!plan.lines().any(|line| line.starts_with("! fine")), "{plan}");
 
     lab.docker(1, &[&["stack", "deploy"], &stack[..]].concat());
     let mut report = String::new();
     wait(LONG_TIMEOUT, "the report names every cause", || {
         report = skep(&["report"]).replace('\\', "");
-        names_all(&report)
+        names_all(&report, "")
     });
     lab.wait_for_replicas("faulty_fine", "1");
 

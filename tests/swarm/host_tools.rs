@@ -81,7 +81,7 @@ pub fn opens_a_shell_on_a_node(lab: &Lab) {
 
     // Disconnecting ends what the shell was running.
     open_shell(&mut tui);
-    let is_sleeping = || lab.run_on_node(4, "grep -qs 'sleep.4242[4]' /proc/[0-9]*/cmdline");
+    let is_sleeping = || lab.run_on_node(4, "grep -qsa 'sleep.4242[4]' /proc/[0-9]*/cmdline");
     tui.keys("sleep 42424\r");
     wait(LONG_TIMEOUT, "the command runs", is_sleeping);
     tui.keys("\r~.");

@@ -7,7 +7,7 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span, Text},
 };
-use skep_cluster::Subject;
+use skep_cluster::{Availability, Subject};
 use skep_config::Slot;
 
 use crate::{
@@ -41,8 +41,9 @@ impl Priority {
         match action {
             ActionKind::Filter | ActionKind::OnlySeverity | ActionKind::Palette => Self::Essential,
             ActionKind::Create => Self::Low,
-            ActionKind::Shell | ActionKind::BrowseVolume => Self::Raised,
+            ActionKind::Shell | ActionKind::BrowseVolume | ActionKind::Prune => Self::Raised,
             ActionKind::Activate
+            | ActionKind::Drain
             | ActionKind::Scale
             | ActionKind::Update
             | ActionKind::OpenLogs
@@ -96,6 +97,15 @@ pub(crate) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
             })
             .collect(),
     };
+    // An active node can only be drained, and any other node should be activated first.
+    if let Some(Subject::Node(id)) = state.subject()
+        && let Some(node) = cluster.model.store().node(&id)
+        && marks == (0, 0)
+    {
+        let is_active = node.availability == Availability::Active;
+        let needless = if is_active { ActionKind::Activate } else { ActionKind::Drain };
+        offered.retain(|(action, _)| *action != needless);
+    }
     for essential in [ActionKind::Filter, ActionKind::Palette].map(action) {
         let is_offered = offered.iter().any(|(act, _)| *act == essential.kind);
         if !is_offered && state.is_available(essential) {

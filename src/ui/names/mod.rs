@@ -199,7 +199,13 @@ impl Names {
         match kind {
             NameKind::Object => self.without_domain(name).into(),
             NameKind::Node => self.node(name).into(),
-            NameKind::Site => name.into(),
+            // A site without a host is named after its service and its port.
+            NameKind::Site => match name.split_once(':') {
+                Some((service, port)) if self.services.contains(service) => {
+                    format!("{}:{port}", self.unique_part(service)).into()
+                }
+                _ => name.into(),
+            },
             NameKind::Image => image::short(name).into(),
         }
     }

@@ -61,6 +61,13 @@ fn node_that_does_not_fit_loses_the_start_that_all_share() {
 }
 
 #[test]
+fn site_without_a_host_loses_its_stack_before_its_service() {
+    let names = names_of(&[("ledger_production", "invoice-mailer")], &[]);
+    let site = "ledger_production_invoice-mailer:8081";
+    assert_eq!(fit_one(&names, Site, site, 20), "invoice-mailer:8081");
+}
+
+#[test]
 fn site_loses_its_domain_before_its_path() {
     let sites = ["billing.apps.example.net/api", "status.apps.example.net"];
     assert_eq!(Names::default().fit_all(Site, &sites, 18), ["billing.apps…/api", "status.apps…"]);

@@ -73,6 +73,6 @@ mod tests {
         assert_eq!(text(0.42, 10), "━━───  42%");
         assert_eq!(text(0.99, 10), "━━━━─  99%");
         assert_eq!(text(1.5, 10), "━━━━━ 150%");
-        assert_eq!(text(0.42, 8), " 42%");
+        assert_eq!(text(0.42, 7), " 42%");
     }
 }

@@ -245,7 +245,12 @@ impl Screen for Map {
         let [area, charts_area] = self.split_charts(area);
         if let Some(subject) = self.subject(cluster).filter(|_| !charts_area.is_empty()) {
             let subject = subject.service().cloned().map_or(subject, Subject::Service);
-            let charted = charts::Charted { subject: &subject, traffic: None, notice: None };
+            let charted = charts::Charted {
+                subject: &subject,
+                traffic: None,
+                listed_traffic: None,
+                notice: None,
+            };
             charts::draw_pane(cluster, charted, frame, charts_area);
         }
         let inner = draw_border(cluster, frame, area, heading, cx.focused);

@@ -460,7 +460,7 @@ fn group_evidence(evidence: &[Evidence]) -> Vec<&[Evidence]> {
     evidence.chunk_by(|a, b| a.text == b.text && a.at.is_some() && b.at.is_some()).collect()
 }
 
-/// Returns the key that starts each step, followed by a space, or else an empty string.
+/// Returns the key that starts each step, such as `[r] `, or else an empty string.
 fn step_keys(cluster: &Cluster, answer: &Answer, cursor: Option<Item>) -> Vec<String> {
     let key_of = |index: usize| {
         let step = &answer.steps[index];
@@ -475,7 +475,8 @@ fn step_keys(cluster: &Cluster, answer: &Answer, cursor: Option<Item>) -> Vec<St
             None if earlier.iter().any(|other| other.remedy == step.remedy) => return None,
             None => act,
         };
-        Some(cluster.settings.keymap.first_key(act, KeyContext::Problems)? + " ")
+        let key = cluster.settings.keymap.first_key(act, KeyContext::Problems)?;
+        Some(format!("[{key}] "))
     };
     (0..answer.steps.len()).map(|index| key_of(index).unwrap_or_default()).collect()
 }

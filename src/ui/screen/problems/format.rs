@@ -143,7 +143,10 @@ pub(crate) fn reason(problem: &Problem, names: &Names, width: usize) -> String {
 
     let whole = if brief.is_empty() { problem.wording.statement.text() } else { brief };
     let whole = with_short_names(problem, whole, names);
-    let whole = whole.strip_prefix("is ").unwrap_or(&whole);
+    // A statement about requests may start with the name that the row already has.
+    let own_name = format!("{} ", names.unique_part(&text::clean(&problem.object)));
+    let whole = whole.strip_prefix(&own_name).unwrap_or(&whole);
+    let whole = whole.strip_prefix("is ").unwrap_or(whole);
     if text::width(whole) <= width {
         return whole.to_owned();
     }

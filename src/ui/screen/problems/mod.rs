@@ -562,7 +562,7 @@ impl Problems {
         }
         if let Some((finished, all)) = cluster.observer().investigation_progress() {
             heading.push_span(Span::styled(
-                format!("examining {finished}/{all} "),
+                format!("looking for causes, {}% ", finished * 100 / all.max(1)),
                 cluster.style(Slot::Busy),
             ));
         }

@@ -155,7 +155,12 @@ impl ListKind for UsageKind {
         let Some(row) = table.current().filter(|_| has_charts) else {
             return area;
         };
-        let charted = charts::Charted { subject: &Self::subject(row), traffic: None, notice: None };
+        let charted = charts::Charted {
+            subject: &Self::subject(row),
+            traffic: None,
+            listed_traffic: None,
+            notice: None,
+        };
         charts::draw_pane(cx.cluster, charted, frame, below);
         Rect { height, ..area }
     }
