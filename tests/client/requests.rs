@@ -14,7 +14,7 @@ const SERVICE: &str = "stack0_svc0001";
 const STACK: &str = "stack0";
 
 /// Each command, and the most requests that it may send. `logs` sends one for each of nine tasks.
-/// `nodes` reads the manager's host twice, which takes requests because the host is simulated.
+/// `nodes` checks the engine before it reads the host again, and `df` lists the owners of the logs.
 /// Each change has its own service, because a rollout in progress would cause a second plan.
 const COMMANDS: [(&str, usize); 14] = [
     ("service ls", 4),
@@ -24,8 +24,8 @@ const COMMANDS: [(&str, usize); 14] = [
     ("stack ls", 4),
     ("stack ps STACK", 5),
     ("stack services STACK", 4),
-    ("nodes", 6),
-    ("df", 4),
+    ("nodes", 4),
+    ("df", 5),
     ("logs -n 20 SERVICE", 15),
     ("service scale -d -y stack0_svc0002=5", 22),
     ("service update -d -y --no-resolve-image --env-add A=1 stack0_svc0003", 22),
@@ -71,7 +71,9 @@ async fn command_about_one_object_sends_few_requests_and_never_lists_all_tasks()
         let (code, out, err) = skep(&args).await;
         assert_eq!(code, 0, "{command}: {out}{err}");
 
-        let sent = std::mem::take(&mut *requests.lock().unwrap());
+        let mut sent = std::mem::take(&mut *requests.lock().unwrap());
+        // These stand for the scripts that read a real host, which never reach its engine.
+        sent.retain(|line| !line.contains("/info?host=1"));
         assert!(sent.len() <= limit, "{command}: {sent:?}");
         assert!(!sent.iter().any(|line| line.contains("/tasks HTTP")), "{command}: {sent:?}");
     }

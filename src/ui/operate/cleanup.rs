@@ -120,7 +120,8 @@ impl Operator<'_> {
                 self.cluster.model.storage.containers.insert(node, containers);
             }
             StorageEvent::DiskUsage(node, DiskScope::Full, usage) => {
-                let measurement = DiskMeasurement::Finished(usage, self.cluster.manager_now());
+                let measurement =
+                    DiskMeasurement::Finished(usage.map(Box::new), self.cluster.manager_now());
                 self.cluster.model.storage.disk_measurements.insert(node, measurement);
             }
             StorageEvent::DiskUsage(node, _, usage) => {

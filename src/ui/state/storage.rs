@@ -86,7 +86,7 @@ impl ImageOverview {
 pub(crate) enum DiskMeasurement {
     InProgress,
     /// The result, and its time on the manager's clock.
-    Finished(Result<DiskUsage, String>, Timestamp),
+    Finished(Result<Box<DiskUsage>, String>, Timestamp),
 }
 
 /// What is known about the disk usage of a cluster's nodes.
