@@ -23,7 +23,7 @@ struct Scene {
 }
 
 const SCENES: &[Scene] = &[
-    Scene { keys: "", expected: "shop_web", caption: "", frames: 0 },
+    Scene { keys: "", expected: "web:2.2", caption: "", frames: 0 },
     Scene {
         keys: "↓↓↓↓↓↓↓",
         expected: "GET /",

@@ -17,7 +17,7 @@ const BUSY_NODE: &str = "node-6";
 const DISK_BYTES: u64 = 16 * GIB;
 const SYSTEM_BYTES: u64 = 5 * GIB;
 /// What makes the leader's disk nearly full in the tour, until its old images are removed.
-const FILLER_BYTES: u64 = 4_200 << 20;
+const FILLER_BYTES: u64 = 4_700 << 20;
 
 /// Returns the metrics of `node`, and the sizes of its logs.
 pub(super) fn report(sim: &Sim, node: &str) -> String {

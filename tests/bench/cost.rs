@@ -18,6 +18,8 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// Number of `docker service ls` runs to sample. The totals are scaled to 30 runs per minute, which
 /// is the most that `watch -n2` can start.
 const RUNS: u32 = 6;
+/// The time after which the Overview has stopped sampling usage, because no key was pressed.
+const UNATTENDED_AFTER: Duration = Duration::from_secs(310);
 
 /// Measures idle load on a small simulated Swarm.
 pub fn quiet() {
@@ -95,6 +97,13 @@ fn idle(swarm_kind: &str, socket: &Path) {
     let skep = Skep::start(&relay.socket, &[]);
     skep.wait_for(skep.started_at, "a live connection", |s| s.contains("● live"));
     std::thread::sleep(SETTLE_TIME);
+    measure_minute(&format!("{swarm_kind}, idle"), &skep, &relay, socket);
+
+    std::thread::sleep(UNATTENDED_AFTER.saturating_sub(skep.started_at.elapsed()));
+    measure_minute(&format!("{swarm_kind}, unattended"), &skep, &relay, socket);
+}
+
+fn measure_minute(label: &str, skep: &Skep, relay: &Relay, socket: &Path) {
     let used = cpu_time(skep.pid());
     let before = relay.traffic();
     let started_at = Instant::now();
@@ -104,7 +113,6 @@ fn idle(swarm_kind: &str, socket: &Path) {
         (cpu_time(skep.pid()) - used).as_secs_f64() / started_at.elapsed().as_secs_f64();
     let after = relay.traffic();
     let terminal_bytes = (skep.bytes_written() - terminal_bytes) as f64 / MINUTE.as_secs_f64();
-    drop(skep);
     let other = Relay::start(socket, "watch.sock");
     if !(0..RUNS).all(|_| docker_service_ls(&other.socket)) {
         return println!(
@@ -116,25 +124,25 @@ fn idle(swarm_kind: &str, socket: &Path) {
     let a = (after.requests - before.requests) as f64;
     let b = per_minute(theirs.requests);
     print_row(
-        &format!("{swarm_kind}, idle: requests / `watch -n2 docker service ls`"),
+        &format!("{label}: requests / `watch -n2 docker service ls`"),
         a / b,
         &format!("{a:.0} / {b:.0} per minute"),
     );
     let a = (after.bytes - before.bytes) as f64;
     let b = per_minute(theirs.bytes);
     print_row(
-        &format!("{swarm_kind}, idle: response bytes / `watch -n2 docker service ls`"),
+        &format!("{label}: response bytes / `watch -n2 docker service ls`"),
         a / b,
         &format!("{:.0} KB / {:.0} KB per minute", a / 1e3, b / 1e3),
     );
     let percent = cpu_share * 100.0;
     print_row(
-        &format!("{swarm_kind}, idle: CPU / 0.5%"),
+        &format!("{label}: CPU / 0.5%"),
         cpu_share / 0.005,
         &format!("{percent:.2}% of a core"),
     );
     print_row(
-        &format!("{swarm_kind}, idle: terminal output / 300 B/s"),
+        &format!("{label}: terminal output / 300 B/s"),
         terminal_bytes / 300.0,
         &format!("{terminal_bytes:.0} B/s"),
     );
