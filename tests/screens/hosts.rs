@@ -115,11 +115,11 @@ fn connected_hosts_are_read_now_and_then_in_any_view() {
     let mut driver = nodes_view();
     assert_eq!(reads(&driver), 0, "a host on screen is polled anyway");
     driver.keys("2");
-    driver.advance_secs(100);
-    assert_eq!(reads(&driver), 1);
-    driver.advance_secs(30);
-    driver.send_deltas(Vec::new());
-    assert_eq!(reads(&driver), 2);
+    for (seconds, expected) in [(10, 1), (100, 1), (30, 2)] {
+        driver.advance_secs(seconds);
+        driver.send_deltas(Vec::new());
+        assert_eq!(reads(&driver), expected);
+    }
 }
 
 #[test]

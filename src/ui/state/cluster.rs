@@ -321,7 +321,10 @@ impl Cluster {
     /// Reads the hosts of the manager and of the nodes that are connected anyway, now and then.
     pub(crate) fn read_connected_hosts(&mut self) {
         let store = self.model.live();
-        if !self.is_live() || !store.is_loaded() {
+        if !self.is_live()
+            || !store.is_loaded()
+            || !self.subscriptions.is_host_lookup_due(self.now())
+        {
             return;
         }
         let is_connected = |id: &&NodeId| {

@@ -11,6 +11,8 @@ const ACTIVITY_INTERVAL: Duration = Duration::from_secs(5);
 /// The time between two readings of a host that is not on screen. It is shorter than the time for
 /// which a reading is valid.
 const HOST_INTERVAL: Duration = Duration::from_secs(120);
+/// How often the connected nodes are looked up. There can be thousands of nodes.
+const HOST_LOOKUP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What the session was last asked to watch. Each method returns a command only if one is needed.
 #[derive(Default)]
@@ -19,6 +21,7 @@ pub(super) struct Subscriptions {
     nodes: Vec<NodeId>,
     /// When each host that is not on screen was last read.
     host_reads: HashMap<NodeId, Timestamp>,
+    hosts_looked_up_at: Option<Timestamp>,
     container_node: Option<NodeId>,
     shows_meters: bool,
     is_background: bool,
@@ -47,8 +50,13 @@ impl Subscriptions {
         update(&mut self.shows_meters, shows_meters).map(Command::ShowMeters)
     }
 
+    pub fn is_host_lookup_due(&self, now: Timestamp) -> bool {
+        self.hosts_looked_up_at.is_none_or(|at| at.age(now) >= HOST_LOOKUP_INTERVAL)
+    }
+
     /// Reads those of the `connected` hosts that are due, so that a full disk is noticed in any view.
     pub fn read_hosts(&mut self, connected: Vec<NodeId>, now: Timestamp) -> Vec<Command> {
+        self.hosts_looked_up_at = Some(now);
         self.host_reads.retain(|_, read_at| read_at.age(now) < HOST_INTERVAL);
         let mut commands = Vec::new();
         for node in connected {
