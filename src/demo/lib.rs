@@ -304,6 +304,7 @@ pub async fn start(scenario: &str) -> Result<Demo, StartError> {
         Options { scenario: scenario.to_owned(), size: None, seed: 1, faults: Faults::default() };
     let mut sim = story::build(&options)?;
     portal::add(&mut sim);
+    sim.has_varying_logs = true;
     let mut demo = Demo::serve_sim(&dir.join("docker.sock"), sim, options.faults)?;
     demo.dir = Some(dir.clone());
     demo.serve_nodes(&dir)?;

@@ -205,6 +205,9 @@ pub(super) struct Sim {
     pub outage: super::outage::Outage,
     /// The start of an incident that no rule recognizes. See [`super::outage::stalled_line`].
     pub stalled_at: Option<Nanos>,
+    /// True if the rate of log lines rises and falls with the time of day. Otherwise, a log depends
+    /// only on its container's age.
+    pub has_varying_logs: bool,
     pub story: Vec<Scene>,
     pub story_started_at: Nanos,
     pub story_length: Nanos,
@@ -248,6 +251,7 @@ impl Sim {
             execs: BTreeMap::new(),
             outage: 0..0,
             stalled_at: None,
+            has_varying_logs: false,
             story: Vec::new(),
             story_started_at: now,
             story_length: 0,

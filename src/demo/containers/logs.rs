@@ -65,6 +65,7 @@ pub(crate) struct LogSource {
     only_line: Option<String>,
     outage: Outage,
     stalled_at: Option<Nanos>,
+    is_varying: bool,
 }
 
 impl LogSource {
@@ -78,6 +79,7 @@ impl LogSource {
                 details: String::new(),
                 outage: 0..0,
                 stalled_at: None,
+                is_varying: false,
                 only_line: None,
             });
         }
@@ -93,6 +95,7 @@ impl LogSource {
                 details: String::new(),
                 outage: 0..0,
                 stalled_at: None,
+                is_varying: false,
                 only_line: status.map(|status| status.to_string()),
             });
         }
@@ -123,6 +126,7 @@ impl LogSource {
             only_line,
             outage: sim.outage.clone(),
             stalled_at: sim.stalled_at,
+            is_varying: sim.has_varying_logs,
         }
     }
 
@@ -132,15 +136,18 @@ impl LogSource {
     }
 }
 
-/// Returns a clock that runs fast while the demo is busy, and slowly while it is quiet. Lines are
-/// evenly spaced on this clock, so their rate rises and falls together with the CPU usage.
-fn busy_time(at: Nanos) -> Nanos {
-    at + (swing(at) * SECOND as f64) as Nanos
-}
+impl LogSource {
+    /// Returns a clock that runs fast while the demo is busy, and slowly while it is quiet. Lines
+    /// are evenly spaced on this clock, so their rate rises and falls together with the CPU usage.
+    fn busy_time(&self, at: Nanos) -> Nanos {
+        if self.is_varying { at + (swing(at) * SECOND as f64) as Nanos } else { at }
+    }
 
-/// Inverts [`busy_time`]. Each step reduces the error, because the swing is slower than the clock.
-fn real_time(busy: Nanos) -> Nanos {
-    (0..12).fold(busy, |at, _| at + busy - busy_time(at))
+    /// Inverts [`Self::busy_time`]. Each step reduces the error, because the swing is slower than
+    /// the clock.
+    fn real_time(&self, busy: Nanos) -> Nanos {
+        (0..12).fold(busy, |at, _| at + busy - self.busy_time(at))
+    }
 }
 
 /// Returns the container's log lines from `since` to `now`, limited to the last `tail` lines.
@@ -162,7 +169,8 @@ pub(crate) fn lines(
     let exited = source.has_exited();
     let end = source.ended.unwrap_or(now);
     let from = since.max(started);
-    let count = |at: Nanos| (busy_time(at) - busy_time(started)).max(0) / script.interval;
+    let busy_start = source.busy_time(started);
+    let count = |at: Nanos| (source.busy_time(at) - busy_start).max(0) / script.interval;
     let mut out = Vec::new();
     let exit_lines = if exited { script.exit_lines } else { &[] };
     // A container that fails immediately logs only its exit messages.
@@ -173,17 +181,19 @@ pub(crate) fn lines(
         let kept = tail.unwrap_or(usize::MAX).min(RETAINED_LINES);
         first = first.max(last - i64::try_from(kept).unwrap_or(i64::MAX));
         for k in first..last {
-            let at = real_time(busy_time(started) + k * script.interval).max(started);
+            let at = source.real_time(busy_start + k * script.interval).max(started);
             let failing = source.outage.contains(&at).then(|| outage::log_lines(&source.image));
             let lines = failing.flatten().unwrap_or(script.lines);
             let text = lines[usize::try_from(k).unwrap_or(0) % lines.len()];
             let text = match source.stalled_at.filter(|start| at >= *start) {
-                Some(start) => outage::stalled_line(&source.image, text, k == count(start) + 1),
+                Some(start) => {
+                    outage::stalled_line(&source.image, text, at < start + script.interval)
+                }
                 None => text,
             };
             for (line, at) in text.lines().zip(at..) {
                 // Each replica has its own numbers.
-                let seed = k + started / (SECOND / 3) % 1_000;
+                let seed = if source.is_varying { k + started / (SECOND / 3) % 1_000 } else { k };
                 let text = line
                     .replace("{n}", &(100 + seed * 37 % 900).to_string())
                     .replace("{ms}", &(11 + seed * 29 % 53).to_string());
