@@ -428,7 +428,7 @@ fn finished_cards(screen: &str) -> Option<Vec<char>> {
     (!symbols.is_empty() && symbols.iter().all(is_finished)).then_some(symbols)
 }
 
-fn by_key(swarm: &Swarm, case: &Case, race: Race, (plans, _): Expected) -> bool {
+fn by_key(swarm: &Swarm, case: &Case, race: Race, (plans, should_succeed): Expected) -> bool {
     let mut ui = swarm.start("");
     ui.wait_for_line(LONG_TIMEOUT, &["● live", "services", "tasks"]);
     for keys in case.keys {
@@ -480,7 +480,11 @@ fn by_key(swarm: &Swarm, case: &Case, race: Race, (plans, _): Expected) -> bool 
         let screen = ui.screen();
         let is_pending = screen.contains("Plan: ") || screen.contains("╭ Checking");
         if !is_pending && let Some(cards) = finished_cards(&screen) {
-            return cards.iter().all(|symbol| "✓-".contains(*symbol));
+            let is_success = cards.iter().all(|symbol| "✓-".contains(*symbol));
+            // The card of a conflict stays until the first event of the new plan replaces it.
+            if is_success || !should_succeed {
+                return is_success;
+            }
         }
         assert!(started_at.elapsed() < LONG_TIMEOUT, "the change did not finish:\n{screen}");
 

@@ -3,7 +3,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt};
 
-use super::tui::{LONG_TIMEOUT, Tui};
+use super::tui::{LONG_TIMEOUT, Tui, UPDATE_END, UPDATE_START};
 
 fn start(env: &[(&str, &str)]) -> Tui {
     let env = Vec::from_iter(env.iter().map(|(name, value)| (name.to_string(), value.to_string())));
@@ -41,6 +41,14 @@ fn gnu_screen_in_the_c_locale_gets_ascii_and_256_colors() {
         output.is_ascii() && output.contains("38;5;") && !output.contains("[38;2;"),
         "{output:?}"
     );
+}
+
+#[test]
+fn whole_screen_is_drawn_as_one_synchronized_update() {
+    let output = String::from_utf8_lossy(&start(&[]).raw()).into_owned();
+    let [start, end] = [UPDATE_START, UPDATE_END].map(|mark| str::from_utf8(mark).unwrap());
+    let mut updates = output.split(start).skip(1).filter_map(|rest| rest.split_once(end));
+    assert!(updates.any(|(frame, _)| frame.contains('╭') && frame.contains('╯')), "{output:?}");
 }
 
 #[test]

@@ -29,6 +29,19 @@ type SharedWriter = Arc<Mutex<Box<dyn Write + Send>>>;
 const DEVICE_ATTRIBUTES_QUERY: &[u8] = b"\x1b[c";
 const DEVICE_ATTRIBUTES_RESPONSE: &[u8] = b"\x1b[?1;2c";
 
+/// The marks around a synchronized update, which a terminal shows only once it is complete.
+pub const UPDATE_START: &[u8] = b"\x1b[?2026h";
+pub const UPDATE_END: &[u8] = b"\x1b[?2026l";
+
+/// Returns the length of `output` without a synchronized update that has not ended yet.
+fn complete_len(output: &[u8]) -> usize {
+    let find_last = |mark: &[u8]| output.windows(mark.len()).rposition(|window| window == mark);
+    match find_last(UPDATE_START) {
+        Some(start) if Some(start) > find_last(UPDATE_END) => start,
+        _ => output.len(),
+    }
+}
+
 fn nonzero(n: u16) -> NonZero<u16> {
     NonZero::new(n).expect("the terminal size must not be zero")
 }
@@ -81,6 +94,7 @@ impl Tui {
         let thread_writer = Arc::clone(&writer);
         let reader_thread = std::thread::spawn(move || {
             let mut buffer = [0; 1 << 16];
+            let mut pending = Vec::new();
             while let Ok(n) = reader.read(&mut buffer) {
                 if n == 0 {
                     break;
@@ -91,12 +105,14 @@ impl Tui {
                 {
                     let _ = thread_writer.lock().unwrap().write_all(DEVICE_ATTRIBUTES_RESPONSE);
                 }
+                pending.extend_from_slice(&buffer[..n]);
+                let complete = Vec::from_iter(pending.drain(..complete_len(&pending)));
                 // Hold both locks, because tests wait for the screen and then read the raw output,
                 // or the reverse.
                 let mut parser = thread_parser.lock().unwrap();
                 let mut raw = thread_raw.lock().unwrap();
-                parser.process(&buffer[..n]);
-                raw.extend_from_slice(&buffer[..n]);
+                parser.process(&complete);
+                raw.extend_from_slice(&complete);
             }
         });
         Self { parser, raw, writer, reader_thread, child, master: pair.master }
@@ -164,7 +180,6 @@ impl Tui {
 
     /// Presses `y` until the plan closes. A plan that has just changed ignores a confirmation.
     pub fn confirm_plan(&mut self) {
-        // The plan's title can arrive before the rest of its frame.
         self.wait_for_text(LONG_TIMEOUT, "y apply");
         let started_at = Instant::now();
         while self.screen().contains("y apply") {

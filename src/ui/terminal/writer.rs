@@ -10,7 +10,14 @@ use std::{
     time::{Duration, Instant},
 };
 
+use crossterm::{
+    queue,
+    terminal::{BeginSynchronizedUpdate, EndSynchronizedUpdate},
+};
 use tokio::sync::Notify;
+
+/// The size up to which a frame reaches the terminal in one piece, even over SSH.
+const MAX_SMALL_FRAME_BYTES: usize = 256;
 
 /// Set while skep has released the terminal. Frames are discarded in that state.
 static CLOSED: AtomicBool = AtomicBool::new(false);
@@ -67,10 +74,23 @@ impl Write for Writer {
         if self.frame.is_empty() {
             return Ok(());
         }
-        let frame = std::mem::take(&mut self.frame);
+        let mut frame = std::mem::take(&mut self.frame);
+        if frame.len() > MAX_SMALL_FRAME_BYTES {
+            frame = synchronized(&frame)?;
+        }
         self.progress.submitted.fetch_add(frame.len() as u64, Ordering::SeqCst);
         self.thread.send(frame).map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
+}
+
+/// Marks the start and the end of a frame, so that the terminal never shows half of it, such as a
+/// new plan above the prompt of the last one. Terminals without this feature ignore the marks.
+fn synchronized(frame: &[u8]) -> io::Result<Vec<u8>> {
+    let mut marked = Vec::new();
+    queue!(marked, BeginSynchronizedUpdate)?;
+    marked.extend_from_slice(frame);
+    queue!(marked, EndSynchronizedUpdate)?;
+    Ok(marked)
 }
 
 fn write_all(mut output: impl Write, frames: &Receiver<Vec<u8>>, progress: &WriteProgress) {
