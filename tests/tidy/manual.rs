@@ -202,7 +202,7 @@ fn flags() -> String {
         ),
         format!("## `skep`\n\nStart the terminal UI.\n\n{}", flag_table(&ui)),
     ];
-    subcommand_sections("skep", &command, &mut sections);
+    subcommand_sections("skep", &command, &mut sections, &mut Vec::new());
     sections.join("\n")
 }
 
@@ -218,7 +218,36 @@ fn arguments(command: &Command) -> impl Iterator<Item = &Arg> {
     command.get_arguments().filter(|arg| !arg.is_hide_set() && arg.get_id() != "help")
 }
 
-fn subcommand_sections(parent: &str, command: &Command, sections: &mut Vec<String>) {
+/// The flags that a command's section describes.
+struct DescribedFlags {
+    command: String,
+    rows: Vec<[String; 2]>,
+}
+
+impl DescribedFlags {
+    fn contains(&self, arg: &Arg) -> bool {
+        arg.get_long().is_some() && self.rows.contains(&flag_row(arg))
+    }
+}
+
+/// Returns the earlier section that describes most of `args`, if that is enough to refer to it.
+fn closest_section<'a>(earlier: &'a [DescribedFlags], args: &[&Arg]) -> Option<&'a DescribedFlags> {
+    const MIN_REPEATED_FLAGS: usize = 5;
+    let repeated = |section: &&DescribedFlags| args.iter().filter(|a| section.contains(a)).count();
+    earlier.iter().filter(|section| repeated(section) >= MIN_REPEATED_FLAGS).max_by_key(repeated)
+}
+
+fn flag_names(args: &[&Arg]) -> String {
+    let names = Vec::from_iter(args.iter().map(|arg| format!("--{}", arg.get_long().unwrap())));
+    code_list(names.iter().map(String::as_str))
+}
+
+fn subcommand_sections(
+    parent: &str,
+    command: &Command,
+    sections: &mut Vec<String>,
+    described: &mut Vec<DescribedFlags>,
+) {
     // skep has its own `help` command, but clap also adds one to each nested command.
     let is_listed =
         |sub: &&Command| !sub.is_hide_set() && (parent == "skep" || sub.get_name() != "help");
@@ -230,19 +259,27 @@ fn subcommand_sections(parent: &str, command: &Command, sections: &mut Vec<Strin
         if sub.get_visible_aliases().next().is_some() {
             section += &format!("\nAliases: {}", code_list(sub.get_visible_aliases()));
         }
+
         let (shared, own): (Vec<_>, Vec<_>) = arguments(sub)
             .filter(|arg| !arg.is_global_set())
             .partition(|arg| shared_rows.contains(&flag_row(arg)));
+        let closest = closest_section(described, &own);
+        let (repeated, own): (Vec<_>, Vec<_>) =
+            own.into_iter().partition(|arg| closest.is_some_and(|section| section.contains(arg)));
         if !own.is_empty() {
             section += &format!("\n{}", flag_table(&own));
         }
+        if let Some(closest) = closest {
+            section += &format!("\nAs in `{}`: {}", closest.command, flag_names(&repeated));
+        }
         if !shared.is_empty() {
-            let names =
-                Vec::from_iter(shared.iter().map(|arg| format!("--{}", arg.get_long().unwrap())));
-            section += &format!("\nShared flags: {}", code_list(names.iter().map(String::as_str)));
+            section += &format!("\nShared flags: {}", flag_names(&shared));
         }
         sections.push(section);
-        subcommand_sections(&name, sub, sections);
+
+        let rows = own.into_iter().map(flag_row).collect();
+        described.push(DescribedFlags { command: name.clone(), rows });
+        subcommand_sections(&name, sub, sections, described);
     }
 }
 
