@@ -11,7 +11,7 @@ use skep_cluster::{NodeId, TagError};
 use skep_engine::Engine;
 
 use crate::{
-    access::shell::{ShellError, ShellStarter},
+    access::shell::{ShellError, ShellHandle, ShellStarter},
     actor::{
         Actor, documents,
         registry::unresolved,
@@ -21,7 +21,7 @@ use crate::{
     job::{JobEvent, JobOutcome},
     logs::follow,
     poller::{Poller, containers},
-    protocol::{Command, Event, outbox::UiClosed},
+    protocol::{Command, Event, Token, outbox::UiClosed},
     sampler::other_containers,
     stacks::{export::fetch_stacks, list_dir, read_remains},
 };
@@ -146,31 +146,15 @@ impl Actor {
                 self.start_job(token, *approved, canceled, engine, starter)
             }
             Command::Shell(token, approved, means) => {
-                let starter = starter.filter(|_| self.config.shell.is_some()).cloned();
-                let out = self.out.clone();
-                tokio::spawn(async move {
-                    let started = match &starter {
-                        Some(starter) => {
-                            starter.nodes.log_in(from_ref(&approved.plan().node)).await;
-                            starter.start(&approved, means).await
-                        }
-                        None => Err(ShellError::NotStarted("this cluster is read-only".into())),
-                    };
-                    let _ = out.send(Event::Shell(token, Box::new(started))).await;
+                self.spawn_shell(token, starter, |starter| async move {
+                    starter.nodes.log_in(from_ref(&approved.plan().node)).await;
+                    starter.start(&approved, means).await
                 });
             }
             Command::HostShell(token, approved, size) => {
-                let starter = starter.filter(|_| self.config.shell.is_some()).cloned();
-                let out = self.out.clone();
-                tokio::spawn(async move {
-                    let started = match &starter {
-                        Some(starter) => {
-                            starter.nodes.log_in(from_ref(&approved.plan().node)).await;
-                            starter.start_on_host(&approved, size).await
-                        }
-                        None => Err(ShellError::NotStarted("this cluster is read-only".into())),
-                    };
-                    let _ = out.send(Event::Shell(token, Box::new(started))).await;
+                self.spawn_shell(token, starter, |starter| async move {
+                    starter.nodes.log_in(from_ref(&approved.plan().node)).await;
+                    starter.start_on_host(&approved, size).await
                 });
             }
 
@@ -194,6 +178,27 @@ impl Actor {
                 }
             }
         }
+    }
+
+    /// Runs `start` in the background and reports its result, unless shells are not allowed.
+    fn spawn_shell<F>(
+        &self,
+        token: Token,
+        starter: Option<&ShellStarter>,
+        start: impl FnOnce(ShellStarter) -> F,
+    ) where
+        F: Future<Output = Result<ShellHandle, ShellError>> + Send + 'static,
+    {
+        let is_allowed = self.config.shell.is_some();
+        let starting = if is_allowed { starter.cloned().map(start) } else { None };
+        let out = self.out.clone();
+        tokio::spawn(async move {
+            let started = match starting {
+                Some(starting) => starting.await,
+                None => Err(ShellError::NotStarted("this cluster is read-only".into())),
+            };
+            let _ = out.send(Event::Shell(token, Box::new(started))).await;
+        });
     }
 
     fn reject_as_read_only(&self, steps: Vec<Step>) {
