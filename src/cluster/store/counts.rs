@@ -154,6 +154,9 @@ impl Store {
                 health.leader = Some(node.id.clone());
             }
         }
+        let down_nodes = self.nodes.values().filter(|node| !node.is_up());
+        self.down_nodes = down_nodes.map(|node| node.id.clone()).collect();
+
         let quorum = self.quorum();
         health.managers = quorum.total();
         health.reachable = quorum.reachable();

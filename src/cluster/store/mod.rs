@@ -48,6 +48,8 @@ pub struct Store {
     pub(super) info: ClusterInfo,
     pub(super) leaderless: Option<Leaderless>,
     pub(super) nodes: HashMap<NodeId, Node>,
+    /// The nodes that are not up. Every look at a task needs this, and the set is usually empty.
+    pub(super) down_nodes: HashSet<NodeId>,
     pub(super) services: HashMap<ServiceId, Arc<Service>>,
     pub(super) tasks: TaskSlab,
     pub(super) by_service: HashMap<ServiceId, TaskGroup>,
@@ -563,6 +565,6 @@ impl Store {
     }
 
     pub fn is_up(&self, node: Option<&NodeId>) -> bool {
-        node.and_then(|id| self.nodes.get(id)).is_none_or(Node::is_up)
+        node.is_none_or(|id| !self.down_nodes.contains(id))
     }
 }

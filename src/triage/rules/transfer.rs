@@ -26,6 +26,13 @@ pub fn is_planned_stop(service: &Service, now: Timestamp) -> bool {
 /// Reports a task that runs on a superseded or incomplete copy of its volume.
 pub fn stale_volume(s: &ServiceContext<'_>) -> Option<Finding> {
     let store = s.cx.store;
+    // Most clusters have no stale copy, which spares a search of the configs for each task.
+    if s.running.iter().all(|task| task.spec.mounts.is_empty())
+        || store.stale_copies().next().is_none()
+    {
+        return None;
+    }
+
     let (task, copy) = s.running.iter().find_map(|task| {
         let node = task.node.as_ref()?;
         let mut volumes = task.spec.mounts.iter().filter(|mount| mount.is_local_volume());
