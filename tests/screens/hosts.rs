@@ -92,6 +92,14 @@ fn meters_show_the_host_until_its_reading_is_old() {
 }
 
 #[test]
+fn map_has_the_meters_of_the_host() {
+    let mut driver = nodes_view();
+    driver.keys("M");
+    line_with(&driver, &["host  cpu", "75%"]);
+    line_with(&driver, &["host  mem", "25%"]);
+}
+
+#[test]
 fn hosts_are_read_often_only_while_their_meters_are_on_screen() {
     let shows_meters = |driver: &Driver| {
         commands(driver).rev().find_map(|command| match command {
@@ -103,6 +111,12 @@ fn hosts_are_read_often_only_while_their_meters_are_on_screen() {
     assert_eq!(shows_meters(&driver), Some(true));
     driver.keys("2");
     assert_eq!(shows_meters(&driver), Some(false));
+
+    // The map knows which meters fit once it has been drawn.
+    driver.keys("M");
+    driver.screen(80, 24);
+    driver.advance_secs(1);
+    assert_eq!(shows_meters(&driver), Some(true));
 }
 
 #[test]

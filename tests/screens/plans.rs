@@ -422,6 +422,7 @@ fn open_plan_is_updated_when_the_swarm_changes() {
     driver.respond_with_documents(vec![node("n3", "worker")]);
     let screen = driver.screen(120, 40);
     assert!(screen.contains("1 task moves to another node"), "{screen}");
+    assert!(!screen.contains("Availability:"), "the diff should be in the details: {screen}");
 
     driver.advance_secs(5);
     cluster.nodes[1].availability = Availability::Drain;

@@ -157,6 +157,19 @@ impl Names {
         if is_long && is_unique && is_service { rest } else { name }
     }
 
+    /// Like [`Self::unique_part`], for one of `all` objects of another kind, such as the volumes.
+    pub fn unique_part_among<'n, 'a>(
+        &self,
+        name: &'n str,
+        all: impl Iterator<Item = &'a str>,
+    ) -> &'n str {
+        let prefix_len = self.prefix_len(name);
+        let rest = &name[prefix_len..];
+        let is_long = prefix_len > MIN_STACK_WIDTH + 1;
+        let namesakes = all.filter(|other| other[self.prefix_len(other)..] == *rest);
+        if is_long && namesakes.count() == 1 { rest } else { name }
+    }
+
     /// Replaces each service and task in a sentence with its [unique part](Self::unique_part). A
     /// name in quotes or in an address stays whole, because its spelling matters there.
     pub fn without_prefixes(&self, sentence: &str) -> String {

@@ -68,6 +68,14 @@ fn site_without_a_host_loses_its_stack_before_its_service() {
 }
 
 #[test]
+fn volume_loses_its_prefix_only_if_the_rest_is_unique() {
+    let names = names_of(&[("ledger_production", "db"), ("ledger_staging", "db")], &[]);
+    let all = ["ledger_production_data", "ledger_staging_data", "ledger_staging_uploads"];
+    let short = all.map(|name| names.unique_part_among(name, all.into_iter()));
+    assert_eq!(short, [all[0], all[1], "uploads"]);
+}
+
+#[test]
 fn site_loses_its_domain_before_its_path() {
     let sites = ["billing.apps.example.net/api", "status.apps.example.net"];
     assert_eq!(Names::default().fit_all(Site, &sites, 18), ["billing.apps…/api", "status.apps…"]);

@@ -106,6 +106,10 @@ impl Layers {
     /// Returns the nodes whose meters are on screen.
     pub fn metered_nodes(&self, cluster: &Cluster) -> Vec<NodeId> {
         let screens = &self.screens;
+        if screens.view == View::Map {
+            return screens.map.metered_nodes();
+        }
+
         let is_listed =
             screens.visible().contains(&View::Nodes) && screens.is_on_screen(View::Nodes);
         let has_meters =

@@ -1,8 +1,8 @@
 //! Builds the outline of a change to services, nodes or other objects.
 
-use skep_cluster::Store;
+use skep_cluster::{Availability, Store};
 
-use super::{Change, Plan, Step};
+use super::{Change, NodeChange, Plan, Step};
 use crate::{
     plan::{
         effects::Uptime,
@@ -56,9 +56,15 @@ impl Plan {
                 lines.push(OutlineLine::Effect(step.task_summary.clone()));
             }
             // The diff of a removal would be the object's whole spec.
-            if !step.after.is_null() {
-                lines.push(OutlineLine::Diff(step.diff.clone()));
+            if step.after.is_null() {
+                continue;
             }
+
+            // The title and the table of a drain say more than its diff.
+            let is_single_drain = self.steps.len() == 1 && step.is_drain();
+            let has_table = !outline.services.is_empty();
+            let lines = if is_single_drain && has_table { &mut outline.details } else { lines };
+            lines.push(OutlineLine::Diff(step.diff.clone()));
         }
         outline
     }
@@ -128,6 +134,10 @@ impl Plan {
 impl Step {
     fn is_for_service(&self) -> bool {
         self.target.kind() == StackObject::Service.as_str()
+    }
+
+    fn is_drain(&self) -> bool {
+        matches!(self.change, Change::Node(NodeChange::Availability(Availability::Drain)))
     }
 }
 

@@ -82,12 +82,16 @@ pub(crate) enum Response {
 
 pub(crate) type ConfirmResult = Result<Response, ApprovalError>;
 
-/// Returns `outline` with the short names of services and nodes in its sentences.
+/// Returns `outline` with the short names of services, volumes and nodes in its sentences.
 fn with_short_names(outline: &PlanOutline, cluster: &Cluster) -> PlanOutline {
     let names = &cluster.model.names;
+    let store = cluster.model.store();
+    let relations = store.relations();
     outline.with_short_names(&|name| {
-        // Without its prefix, a service of another stack would look like one of the plan's stack.
-        let short = if outline.scope.is_some() {
+        let short = if relations.volume(name).is_some() && store.service_by_name(name).is_none() {
+            names.unique_part_among(name, relations.volumes().iter().map(|volume| &*volume.name))
+        } else if outline.scope.is_some() {
+            // Without its prefix, a service of another stack would look like one of the plan's.
             names.node(name)
         } else {
             names.unique_part(names.node(name))

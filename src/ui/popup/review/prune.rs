@@ -10,7 +10,7 @@ use skep_base::text::format_duration_exact;
 use skep_cluster::NodeId;
 
 use crate::{
-    actions::{ActionKind, KeyContext},
+    actions::ActionKind,
     popup::{
         behavior::Reaction,
         request::OperatorRequest,
@@ -63,12 +63,8 @@ impl Review for PruneReview {
     fn outline(&self, cluster: &Cluster) -> PlanOutline {
         let mut outline = self.cleanup.outline(cluster);
         if self.cleanup.plan.removals.is_empty() {
-            let key = cluster.key_hint_in(ActionKind::PruneData, KeyContext::Plan);
-            let advice = format!(
-                "Stopped containers and unused volumes are not included. {key} lists them with \
-                 their sizes."
-            );
-            outline.warnings.push((Severity::Note, advice));
+            let note = "Stopped containers and unused volumes are not included.";
+            outline.warnings.push((Severity::Note, note.to_owned()));
         }
         outline
     }

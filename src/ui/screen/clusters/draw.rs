@@ -129,7 +129,7 @@ const PROBLEMS: &[Column<ClusterProblem>] = &[
 const EVENTS: &[Column<ClusterEvent>] = &[
     column("TIME", (8, 12), 0, false, |r, m| Cell::dim(r.at.format_time_or_date(m.now))),
     column("CLUSTER", (6, 20), 0, false, |r, _| Cell::name(&*r.name, Slot::Title)),
-    column("NAME", (8, 28), 1, false, |r, _| Cell::name(&*r.object, Slot::Text)),
+    column("NAME", (8, 28), 0, false, |r, _| Cell::name(&*r.object, Slot::Text)),
     column("EVENT", (10, 300), 0, false, |r, _| {
         let slot = match r.gravity {
             EntryLevel::Quiet => Slot::Dim,

@@ -207,12 +207,13 @@ impl PageBuilder<'_> {
         };
         let row = |task: &Task| {
             let global = store.service(&task.service).filter(|service| service.mode.is_global());
+            let name = global.map_or_else(|| store.task_name(task), |s| s.name.to_string());
             let age = self.cluster.model.age(task.since);
             let slot = tasks::slot(task, store);
             NamedRow {
                 glyph: tasks::glyph(task, store),
                 slot: if slot == Slot::Ok { Slot::Dim } else { slot },
-                name: global.map_or_else(|| store.task_name(task), |s| s.name.to_string()),
+                name: self.cluster.model.names.unique_part(&text::clean(&name)).to_owned(),
                 detail: format!("{} {age:>4}  {}", tasks::state_label(task, store), task.reason()),
                 usage: usage_of(task),
             }
@@ -276,7 +277,7 @@ impl PageBuilder<'_> {
             NamedRow {
                 glyph,
                 slot,
-                name: service.name.to_string(),
+                name: model.names.unique_part(&text::clean(&service.name)).to_owned(),
                 detail,
                 usage: Sample::default(),
             }
@@ -319,12 +320,12 @@ impl PageBuilder<'_> {
             let [cpu, memory] = [Metric::Cpu, Metric::Memory].map(|metric| {
                 row.usage.get(metric).map_or_else(|| "?".to_owned(), |value| metric.format(value))
             });
-            let name_slot = if row.slot == Slot::Dim { Slot::Text } else { row.slot };
+            let detail_slot = if row.slot == Slot::Ok { Slot::Text } else { row.slot };
             self.lines.push(Line::from(vec![
                 Span::styled(format!("{} ", row.glyph), self.cluster.style(row.slot)),
-                Span::styled(format!("{name}{padding}  "), self.cluster.style(name_slot)),
+                Span::styled(format!("{name}{padding}  "), self.cluster.style(Slot::Text)),
                 Span::styled(usage_text(&cpu, &memory), self.cluster.style(Slot::Text)),
-                Span::styled(detail, self.cluster.style(row.slot)),
+                Span::styled(detail, self.cluster.style(detail_slot)),
             ]));
         }
         self.note_omitted(count, MAX_ROWS);

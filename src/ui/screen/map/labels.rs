@@ -92,7 +92,7 @@ fn group<'t>(
         };
         let task = task.id.clone();
         let service = service.clone();
-        let name = text::clean(&name).into();
+        let name = model.names.unique_part(&text::clean(&name)).to_owned();
         labels.push(Label { task, service, slot, state, count, name });
     }
     labels.shared_sort_by(|a, b| {

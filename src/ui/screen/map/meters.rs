@@ -12,7 +12,7 @@ use skep_cluster::{
 use skep_config::Slot;
 
 use crate::{
-    state::{cluster::Cluster, model::Model},
+    state::{cluster::Cluster, model::Model, node_shares::NodeShares},
     widget::meter::{bar, level_color},
 };
 
@@ -21,8 +21,9 @@ const MIN_SIZE: (u16, u16) = (23, 3);
 /// From this height on, each meter has its own row.
 const MIN_HEIGHT_FOR_ROWS: u16 = 9;
 const LABEL_WIDTH: usize = 5;
-/// Precedes the CPU and the memory, which leave out the host's other processes.
+/// Precedes the CPU and the memory if they leave out the host's other processes.
 const TASKS_PREFIX: &str = "tasks ";
+const HOST_PREFIX: &str = "host  ";
 /// The width of a value such as ` ≥100%`.
 const PERCENT_WIDTH: usize = 6;
 /// The width of an amount such as ` 1.2G/16G`.
@@ -42,17 +43,16 @@ struct Reading {
 }
 
 impl Reading {
-    fn all(node: &Node, model: &Model) -> [Self; 3] {
-        let of_tasks = |labels, metric: Metric| {
+    fn all(node: &Node, shares: NodeShares, model: &Model) -> [Self; 3] {
+        let reading = |labels, metric: Metric, share: Option<f64>| {
             let subject = Subject::Node(node.id.clone());
             let measurement = model.store().usage_of(&subject, metric, model.now).measurement;
-            let is_empty = measurement == Measurement::NotRunning && node.is_up();
-            let used = measurement.current().or(is_empty.then_some(0.0));
+            let total = metric.amount(node.nano_cpus, node.memory);
             Self {
                 labels,
                 unit: metric,
-                amounts: used.zip(metric.amount(node.nano_cpus, node.memory)),
-                is_partial: matches!(measurement, Measurement::Partial(_)),
+                amounts: share.zip(total).map(|(share, total)| (share * total, total)),
+                is_partial: shares.is_tasks_only && matches!(measurement, Measurement::Partial(_)),
             }
         };
         let host = model.store().usage().host(&node.id).filter(|host| host.is_current(model.now));
@@ -61,8 +61,8 @@ impl Reading {
         let disk =
             Self { labels: ["disk", "dsk", "d"], unit: Metric::Memory, amounts, is_partial: false };
         [
-            of_tasks(["cpu", "cpu", "c"], Metric::Cpu),
-            of_tasks(["mem", "mem", "m"], Metric::Memory),
+            reading(["cpu", "cpu", "c"], Metric::Cpu, shares.cpu),
+            reading(["mem", "mem", "m"], Metric::Memory, shares.memory),
             disk,
         ]
     }
@@ -135,13 +135,15 @@ pub(super) fn draw(
     frame: &mut Frame<'_>,
     area: Rect,
 ) {
-    let [cpu, memory, disk] = Reading::all(node, &cluster.model);
+    let shares = NodeShares::of(node, cluster.model.store(), cluster.model.now);
+    let [cpu, memory, disk] = Reading::all(node, shares, &cluster.model);
+    let prefix = if shares.is_tasks_only { TASKS_PREFIX } else { HOST_PREFIX };
     let width = usize::from(area.width).saturating_sub(TASKS_PREFIX.len());
     let disk = Some(disk).filter(|disk| reads_host || disk.amounts.is_some());
     let readings: Vec<Reading> = [cpu, memory].into_iter().chain(disk).collect();
     if area.height > 1 {
         for ((row, reading), prefix) in
-            area.rows().zip(&readings).zip([TASKS_PREFIX, TASKS_PREFIX, "host  "])
+            area.rows().zip(&readings).zip([prefix, prefix, HOST_PREFIX])
         {
             let mut line = Line::from(Span::styled(prefix, cluster.style(Slot::Dim)));
             line.extend(reading.spans(cluster, reading.labels[0], width));
@@ -156,7 +158,8 @@ pub(super) fn draw(
     };
     let mut line = (0..2).map(line).find(|line| line.width() <= width).unwrap_or_else(|| line(2));
     // A truncated percentage would be wrong.
-    let prefix = if line.width() <= width { TASKS_PREFIX } else { "t " };
+    let short_prefix = if shares.is_tasks_only { "t " } else { "" };
+    let prefix = if line.width() <= width { prefix } else { short_prefix };
     line.spans.insert(0, Span::styled(prefix, cluster.style(Slot::Dim)));
     frame.render_widget(line, area);
 }

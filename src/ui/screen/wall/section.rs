@@ -23,7 +23,7 @@ use skep_triage::{
 };
 
 use crate::{
-    names::order::natural_cmp,
+    names::{NameKind, order::natural_cmp},
     pane::unavailable_message,
     screen::{
         map::draw::condition,
@@ -149,8 +149,9 @@ fn site_tile(assessment: &Assessment<'_>, site: &Site, state: SiteState) -> Tile
     };
     let label =
         if state <= SiteState::Slow { state.id().to_uppercase() } else { state.id().to_owned() };
-    let mut tile =
-        Tile::new(&site.address, assessment.site(site, state), details).with_state(label);
+    let address = text::clean(&site.address);
+    let name = cluster.model.names.short(NameKind::Site, &address);
+    let mut tile = Tile::new(&name, assessment.site(site, state), details).with_state(label);
     if let Some(traffic) = traffic {
         let rates = traffic.chart.iter().map(|step| Some((*step)?.per_second));
         tile.figures = TileFigures::Traffic(rates.collect());
