@@ -155,6 +155,7 @@ fn print_caveats(verification: &Verification, store: &Store, end: Timestamp) {
 }
 
 fn success_line(names: &str, comparisons: Comparisons) -> String {
+    let has_requests = !comparisons.requests.is_empty();
     let mut compared = comparisons.requests;
     match comparisons.has_passing_errors {
         Some(true) => compared.push("no lasting new errors".to_owned()),
@@ -170,7 +171,29 @@ fn success_line(names: &str, comparisons: Comparisons) -> String {
         )
     } else if comparisons.is_still_failing {
         format!("! {names}: {}", compared.join(", "))
-    } else {
+    } else if has_requests {
         format!("✓ {names}: verified: {}", compared.join(", "))
+    } else {
+        format!("✓ {names}: {} in the log, but no site or request to compare", compared.join(", "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn release_without_requests_is_not_called_verified() {
+        let line = |requests| {
+            let comparisons = Comparisons {
+                requests,
+                is_still_failing: false,
+                has_passing_errors: Some(false),
+                has_read_ports: true,
+            };
+            success_line("web", comparisons)
+        };
+        assert!(line(vec!["1 site responds as before".into()]).contains("verified"));
+        assert!(!line(Vec::new()).contains("verified"));
     }
 }
