@@ -389,3 +389,23 @@ fn deploy_that_replaces_a_shared_secret_names_the_clients_and_the_excluded_users
     let left_behind = StackWarning::ExcludedKeepOldSecret(vec!["shop_redis".into()]);
     assert!(warnings("REDIS_HOST=redis", &["redis".into()]).contains(&left_behind));
 }
+
+#[test]
+fn name_without_its_stacks_prefix_gets_a_hint() {
+    let mut objects = KnownObjects::default();
+    let spec = json!({ "Name": "shop_pw", "Labels": { skep::cluster::STACK_LABEL: "shop" } });
+    objects.insert(StackObject::Secret, object(spec));
+
+    let error = |name: &str| {
+        let content = Content(b"new".into());
+        let request = ContentRequest {
+            action: ContentAction::Rotate,
+            kind: ContentKind::Secret,
+            name: name.into(),
+            source: ContentSource::Inline(content.clone()),
+        };
+        Recording::for_content(&request, &content, &objects).unwrap_err().to_string()
+    };
+    assert!(error("pw").contains("shop_pw"));
+    assert!(!error("key").contains("shop"));
+}

@@ -135,10 +135,25 @@ pub enum ContentError {
     Exists { kind: ContentKind, name: String },
     #[error("no such {kind}: {name}")]
     NotFound { kind: ContentKind, name: String },
+    #[error("no such {kind}: {name}. Did you mean {full_name}?")]
+    MissingStackPrefix { kind: ContentKind, name: String, full_name: String },
     #[error("secret {0} gets its value from a driver, so it can't be rotated here")]
     HasDriver(String),
     #[error("the new version would be named {0}, but that config has different content")]
     VersionTaken(String),
+}
+
+/// Returns the error for an unknown `name`, which may lack the prefix of its stack.
+fn not_found(kind: ContentKind, name: String, objects: &KnownObjects) -> ContentError {
+    let full_names = objects.of_kind(kind.object()).filter_map(|object| {
+        let stack = object["Spec"]["Labels"][STACK_LABEL].as_str()?;
+        let full_name = format!("{stack}_{name}");
+        (family_of(object) == full_name).then_some(full_name)
+    });
+    match full_names.min() {
+        Some(full_name) => ContentError::MissingStackPrefix { kind, name, full_name },
+        None => ContentError::NotFound { kind, name },
+    }
 }
 
 impl Recording {
@@ -177,7 +192,7 @@ impl Recording {
         };
         match (request.action, old) {
             (ContentAction::Create, Some(_)) => return Err(ContentError::Exists { kind, name }),
-            (ContentAction::Rotate, None) => return Err(ContentError::NotFound { kind, name }),
+            (ContentAction::Rotate, None) => return Err(not_found(kind, name, objects)),
             (ContentAction::Create, None) => {
                 let target = WriteTarget::New(PLACEHOLDER_ID.into());
                 recording.push(kind.object(), target, json!({ "Name": name, "Data": data }));
