@@ -43,7 +43,7 @@ fn common_words_and_questions_open_their_sections() {
         shell, port-forward, upgrade, slack, 502, oom, pending, create a network, rotate a secret, \
         stack deploy, crash-loop, how do I roll back a service, how do I free disk space, search \
         the logs, change environment variable, move a database to another node, reboot a node, my \
-        site returns 502";
+        site returns 502, secret, volume, node, disk full, no space";
     let line = |query| format!("{query}: {}\n", opened_by(query).unwrap_or_default());
     insta::assert_snapshot!(queries.split(", ").map(line).collect::<String>());
 }

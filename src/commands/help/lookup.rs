@@ -51,7 +51,10 @@ pub fn look_up(query: &str) -> Option<Answer> {
         Some(Answer::Section(*sections.iter().find(|s| s.title() == title)?, Vec::new()))
     };
     let wanted = terms(&query);
+    // The guide to `secrets` says more than the reference of `skep secret`.
+    let guide = || TOPICS.iter().find(|topic| terms(topic.name) == wanted).map(Answer::Page);
     named(&|name| name == query)
+        .or_else(guide)
         .or_else(command)
         .or_else(|| definitions(&sections, &query))
         .or_else(|| named(&|name| !wanted.is_empty() && terms(name) == wanted))
