@@ -41,6 +41,11 @@ impl Statement {
         &self.text
     }
 
+    /// Returns the text if it follows the object's name.
+    pub(crate) fn as_predicate(&self) -> Option<&str> {
+        (self.form != Form::Clause).then_some(&self.text)
+    }
+
     fn about(&self, object: &str) -> String {
         match &self.form {
             Form::Clause => self.text.clone(),

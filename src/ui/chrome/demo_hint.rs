@@ -77,7 +77,7 @@ fn suggestion(state: ScreenState<'_>) -> Option<(String, ActionKind, &str)> {
     if fixable.is_some() && is_list && !preview.is_hidden {
         let (act, purpose) = match preview.tab() {
             _ if state.subject().as_ref() != Some(&problem.subject) => {
-                (ActionKind::Filter, "find it and see its log")
+                (ActionKind::Filter, "find it")
             }
             Tab::Logs => (ActionKind::PreviousTab, "see what changed"),
             _ => (ActionKind::Rollback, "roll it back"),

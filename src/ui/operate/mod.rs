@@ -3,7 +3,7 @@
 //! [`Operator`] turns a key and the selected objects into a request, with a prompt if it needs a
 //! value. For services, stacks and nodes, [`skep_session::lifecycle::Operation`] then decides every
 //! step, and [`lifecycle`] performs it. [`popup::plan`](crate::popup::plan) shows the plan,
-//! and [`outcome`] handles the results of the writes. `chrome::actions_panel` displays them.
+//! and `chrome::actions_panel` the results of the writes.
 
 pub(crate) mod cleanup;
 pub(crate) mod content;

@@ -275,9 +275,10 @@ impl Errors {
     }
 
     /// Returns the lines below the table: the selected error's example, and the search's gaps.
-    fn notes(&self, width: usize) -> Vec<(String, Slot)> {
+    fn notes(&self, cluster: &Cluster, width: usize) -> Vec<(String, Slot)> {
+        let shorten = |gap: &String| cluster.model.names.without_prefixes(&text::clean(gap));
         let mut notes =
-            Vec::from_iter(self.coverage.gaps.iter().map(|gap| (gap.clone(), Slot::Warn)));
+            Vec::from_iter(self.coverage.gaps.iter().map(|gap| (shorten(gap), Slot::Warn)));
         if let Some(ErrorRow { error, .. }) = self.table.current() {
             let hosts = name_list(error.hosts.iter().map(String::as_str));
             let example = format!("On {hosts}: {}", error.example);
@@ -353,7 +354,7 @@ impl Screen for Errors {
                 Span::styled(format!(" {} ", text::truncate(&status, width)), cluster.style(slot));
             frame.render_widget(status, Rect { y: area.bottom() - 1, height: 1, ..inner });
         }
-        let inner = draw_notes(cluster, frame, inner, &self.notes(width.max(1)));
+        let inner = draw_notes(cluster, frame, inner, &self.notes(cluster, width.max(1)));
         if table.rows().is_empty() {
             let message = match self.results {
                 None => "searching…",

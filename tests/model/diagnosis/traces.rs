@@ -405,6 +405,15 @@ fn release_that_only_adds_a_variable_is_the_cause_only_if_an_error_mentions_it()
 }
 
 #[test]
+fn short_form_of_a_bad_release_starts_with_the_fault() {
+    let requests = [pages(200, (900, 60)), pages(500, (60, 0))].concat();
+    let store = healthy().log(APP, requests).released(APP, 62).investigate().0;
+    let found = problems(&store, NOW, &Thresholds::default());
+    let traced = found.iter().find(|problem| problem.trace.is_some()).expect("a traced problem");
+    insta::assert_snapshot!(traced.brief);
+}
+
+#[test]
 fn throttling_explains_a_hang_but_no_immediate_error() {
     let throttled = || Vitals { throttled_percent: Some(95), ..Default::default() };
     assert_eq!(hanging().measured(APP, throttled()).leads(), [APP]);

@@ -172,10 +172,18 @@ impl Traced<'_> {
         };
         finding.logged_error = trace.hops.iter().rev().find_map(|hop| hop.logged_error.clone());
         match sign {
-            Some(_) => {
+            Some(sign) => {
                 let condition = finding.wording.statement.text();
                 let effect = symptom.summary();
-                finding.wording.brief = Some(format!(" {condition}; {effect}"));
+
+                // A short form may be cut, and a change alone doesn't say that anything is wrong.
+                let is_own_change = matches!(sign, Sign::Changed(_))
+                    && symptom.subject.service() == Some(&cause.id);
+                let brief = match symptom.wording.statement.as_predicate() {
+                    Some(fault) if is_own_change => format!(" {fault}; it {condition}"),
+                    _ => format!(" {condition}; {effect}"),
+                };
+                finding.wording.brief = Some(brief);
                 finding.wording.details = Some(effect);
             }
             None => finding.wording.statement = symptom.summary().into(),

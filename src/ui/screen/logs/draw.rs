@@ -125,7 +125,8 @@ pub(crate) fn draw_body(
             String::new()
         };
         let message = format!(" cannot read {task}{more}: {}", text::clean(reason));
-        let message = cluster.model.names.in_message(&message);
+        let names = &cluster.model.names;
+        let message = names.without_prefixes(&names.in_message(&message));
         let rect = Rect { y, height: 1, ..inner };
         let message = text::truncate(&message, inner.width as usize).into_owned();
         frame.render_widget(Row::styled(message, cluster.style(Slot::Warn)), rect);

@@ -165,9 +165,9 @@ fn changes(row: &ServiceRow, width: usize, max_lines: usize) -> Vec<TableLine> {
     let mut lines = vec![TableLine::default()];
     for (index, (change, own)) in changes.iter().zip(wrapped).enumerate() {
         let limit = line_limit(change, max_lines);
-        let count = omitted_count(changes.len() - index - 1);
+        let count = omitted_count(&changes[index + 1..]);
         // The last line keeps room for the count of what follows.
-        let reserved = if lines.len() >= limit { count.len() } else { 0 };
+        let reserved = if lines.len() >= limit { display_width(&count) } else { 0 };
         let used = lines.last().map_or(0, TableLine::width);
 
         if used == 0 {
@@ -179,9 +179,9 @@ fn changes(row: &ServiceRow, width: usize, max_lines: usize) -> Vec<TableLine> {
             last.0.extend(line.0.iter().cloned());
         } else if lines.len() < limit {
             let free_lines = limit - lines.len();
-            lines.extend(cut_to(own, free_lines, width.saturating_sub(count.len())));
+            lines.extend(cut_to(own, free_lines, width.saturating_sub(display_width(&count))));
         } else {
-            append_count(&mut lines, &omitted_count(changes.len() - index), width);
+            append_count(&mut lines, &omitted_count(&changes[index..]), width);
             break;
         }
     }
@@ -199,13 +199,21 @@ fn line_limit(change: &RowChange, max_lines: usize) -> usize {
     }
 }
 
-fn omitted_count(count: usize) -> String {
-    if count == 0 { String::new() } else { format!(" +{count}") }
+/// Counts the changes that a row has no room for. A warning refers to the mark of a revert, so
+/// the count keeps it.
+fn omitted_count(omitted: &[&RowChange]) -> String {
+    if omitted.is_empty() {
+        return String::new();
+    }
+
+    let has_revert = omitted.iter().any(|change| change.reverts.is_some());
+    let mark = if has_revert { Reverted::MARK } else { "" };
+    format!(" +{}{mark}", omitted.len())
 }
 
 fn append_count(lines: &mut Vec<TableLine>, count: &str, width: usize) {
     match lines.last_mut() {
-        Some(last) if last.width() + count.len() <= width => last.push(Tone::Dim, count),
+        Some(last) if last.width() + display_width(count) <= width => last.push(Tone::Dim, count),
         _ => lines.push(TableLine(vec![(Tone::Dim, count.trim_start().to_owned())])),
     }
 }
@@ -294,6 +302,19 @@ mod tests {
         let row = ServiceRow::of_specs("checkout-payments-api", [&before, &after], &[]);
         let text = lines(&row, 1).concat();
         assert!(text.contains(name) && text.contains("removed"), "{text}");
+    }
+
+    #[test]
+    fn count_of_omitted_changes_keeps_the_mark_of_a_revert() {
+        let spec = |image: &str, user: &str| json!({ "TaskTemplate": { "ContainerSpec": { "Image": image, "User": user } } });
+        let before = spec("api:1", "somebody-with-a-name-that-does-not-fit");
+        let after = spec("api:2", "nobody");
+        let mut row = ServiceRow::of_specs("checkout-payments-api", [&before, &after], &[]);
+        let other = row.changes.iter_mut().find(|change| change.kind != ChangeKind::Image);
+        other.unwrap().reverts = Some(Reverted::Drift);
+
+        let text = lines(&row, 1).concat();
+        assert!(text.contains("+1↶"), "{text}");
     }
 
     #[test]
