@@ -51,13 +51,14 @@ pub fn look_up(query: &str) -> Option<Answer> {
         Some(Answer::Section(*sections.iter().find(|s| s.title() == title)?, Vec::new()))
     };
     let wanted = terms(&query);
+    let has_the_same_terms = |name: &str| !wanted.is_empty() && terms(name) == wanted;
     // The guide to `secrets` says more than the reference of `skep secret`.
-    let guide = || TOPICS.iter().find(|topic| terms(topic.name) == wanted).map(Answer::Page);
+    let guide = || TOPICS.iter().find(|topic| has_the_same_terms(topic.name)).map(Answer::Page);
     named(&|name| name == query)
         .or_else(guide)
         .or_else(command)
         .or_else(|| definitions(&sections, &query))
-        .or_else(|| named(&|name| !wanted.is_empty() && terms(name) == wanted))
+        .or_else(|| named(&has_the_same_terms))
         .or_else(|| search(&sections, &wanted))
 }
 
