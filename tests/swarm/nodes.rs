@@ -40,8 +40,9 @@ pub fn actions_apply_as_planned(lab: &Lab) {
     select_node(&mut tui, "node4");
     tui.keys("D");
     tui.wait_for_text(SHORT_TIMEOUT, "Plan: drain node4");
-    tui.wait_for_text(SHORT_TIMEOUT, "+ Availability: drain");
     tui.wait_for_text(SHORT_TIMEOUT, "$ docker node update --availability drain node4");
+    tui.show_plan_details();
+    tui.wait_for_text(SHORT_TIMEOUT, "+ Availability: drain");
     assert_eq!(
         inspect_node("node4", "{{.Spec.Availability}}"),
         "active",
