@@ -659,13 +659,13 @@ pub fn reports_interrupted_writes(lab: &Lab) {
         tui.wait_for_text(SHORT_TIMEOUT, "Plan: restart");
         let power_off = lab.power_off(victim);
         tui.keys("y");
-        // Vary the delay so that the power-off ranges from before the request is sent to after it
-        // is applied.
-        std::thread::sleep(Duration::from_micros(3_000 * attempt));
+        // Vary the delay so that the power-off ranges from before the plan is checked again to
+        // after the request is applied.
+        std::thread::sleep(Duration::from_millis(attempt * attempt));
         power_off();
-        // Sometimes the manager is down before skep can connect for the write.
-        let rejected = "✗ restart web";
-        let outcomes = ["converging", "verifying, ", "converged", "not applied", rejected];
+        let successes = ["converging", "verifying, ", "converged"];
+        // The manager can be down before skep has connected for the write, or has checked the plan.
+        let failures = ["not applied", "✗ restart web", "Nothing was sent"];
         tui.wait_until(LONG_TIMEOUT, "skep connects to another manager", |s| {
             [witness, witness % 3 + 1].iter().any(|node| {
                 s.contains(&format!("● live node{node}"))
@@ -673,7 +673,7 @@ pub fn reports_interrupted_writes(lab: &Lab) {
             })
         });
         tui.wait_until(LONG_TIMEOUT, "the outcome is shown", |s| {
-            outcomes.iter().any(|t| s.contains(t)) && !s.contains("sending")
+            successes.iter().chain(&failures).any(|t| s.contains(t)) && !s.contains("sending")
         });
         let mut after = None;
         wait(LONG_TIMEOUT, "the Swarm responds", || {
@@ -681,7 +681,7 @@ pub fn reports_interrupted_writes(lab: &Lab) {
             after.is_some()
         });
         let screen = tui.screen();
-        let shows_not_applied = screen.contains("not applied") || screen.contains(rejected);
+        let shows_not_applied = failures.iter().any(|text| screen.contains(text));
         let after = after.unwrap();
         assert!(
             after == before + u64::from(!shows_not_applied),
