@@ -9,8 +9,8 @@ const VERDICTS: [char; 3] = ['✓', '→', '▲'];
 
 /// The end of a list of names that is cut short.
 const CUT_SHORT: &str = r"and \d+ more";
-/// Phrases that name the storage of a cell.
-const STORAGE: &str = r"/data\b|_data\b|bind-mounted";
+/// Phrases that name the storage of a cell. A deploy omits the stack's prefix from a volume.
+const STORAGE: &str = r"/data\b|_data\b|\bvolume data\b|bind-mounted";
 const DATA_LOSS: &str = r"empty|lost|lose|discard|delete|without (its|their)";
 const OVERLAP: &str = r"(?i)\btwo\b|\bboth\b|at once|same time|\bshares?\b";
 /// The table has the length of a downtime, after the two spaces that end a column.
