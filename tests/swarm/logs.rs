@@ -327,6 +327,9 @@ pub fn handles_edge_cases(lab: &Lab) {
         &[],
     );
     lab.wait_for_replicas("past", "1");
+    wait(LONG_TIMEOUT, "the whole log is written", || {
+        lab.docker(1, &["service", "logs", "--tail", "1", "past"]).contains("n=2999")
+    });
     tui.select_service("past");
     tui.keys("l");
     tui.wait_for_text(SHORT_TIMEOUT, "n=2999");
