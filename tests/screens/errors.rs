@@ -151,6 +151,29 @@ fn card_of_a_converged_rollout_shows_new_errors_and_offers_a_rollback() {
 }
 
 #[test]
+fn card_ignores_an_error_that_ends_with_the_startup() {
+    let mut driver = roll_out(&repeated("FATAL: not ready for connections yet", 1, -2));
+    driver.advance_secs(20);
+    let screen = driver.screen(80, 24);
+    let (_, card) = screen.split_once("╭ Actions").unwrap();
+    assert!(card.contains("✓ update image") && !card.contains("new error"), "{screen}");
+}
+
+#[test]
+fn card_shows_a_single_error_after_the_startup() {
+    let mut driver = roll_out(&Vec::new());
+    driver.advance_secs(50);
+    driver.send_deltas(Vec::new());
+    let c = released(shop(), -1);
+    let new_log = repeated(EXCEPTION, 1, -50);
+    respond(&mut driver, |log| {
+        Some(if is_new_task(&c, log) { new_log.clone() } else { startup() })
+    });
+    let screen = driver.screen(80, 24);
+    assert!(screen.contains("new error, 2×: TypeError"), "{screen}");
+}
+
+#[test]
 fn card_compares_the_requests_before_and_after_a_rollout() {
     let mut driver = roll_out(&Vec::new());
     driver.advance_secs(30);

@@ -56,6 +56,14 @@ impl FollowedRollout {
         let errors = self.watch.report().into_iter().flat_map(ServiceErrors::new_errors);
         errors.filter(|error| Some(error.last) > excused_until).collect()
     }
+
+    /// Returns true if tasks logged `error` only while they started, and have stopped logging it. A
+    /// database, for example, rejects the clients that connect before it is ready.
+    pub fn has_ended_with_startup(&self, error: &LoggedError) -> bool {
+        let Some(report) = self.watch.report() else { return false };
+        let period = self.started_at..=*report.period.end();
+        error.is_part_of_restart && !error.keeps_occurring(&period)
+    }
 }
 
 /// The requests that depend on the services of one action.

@@ -88,7 +88,12 @@ impl Operations {
         let mut all = self.release_requests.iter().map(|requests| &requests.followed);
         let requests = all.find(|requests| requests.services.contains(service));
         let excused_until = requests.and_then(FollowedRequests::excused_until);
-        release.rollout.errors_against(follow.started_at, excused_until)
+        let mut errors = release.rollout.errors_against(follow.started_at, excused_until);
+        // If tasks fail, an error during their startup may be the reason.
+        if follow.failing().is_none() {
+            errors.retain(|error| !release.rollout.has_ended_with_startup(error));
+        }
+        errors
     }
 
     pub fn has_new_errors(&self, follow: &ActionTracker) -> bool {
