@@ -18,7 +18,8 @@ use super::{
 
 /// Applies each node action and verifies it with Docker. Unsafe actions must be rejected.
 pub fn actions_apply_as_planned(lab: &Lab) {
-    lab.create_web_service();
+    // With one task on each node, the drain always has a task to move.
+    lab.service("web", 5, &[]);
     let inspect_node = |node: &str, format: &str| {
         lab.docker(1, &["node", "inspect", node, "--format", format]).trim().to_owned()
     };
