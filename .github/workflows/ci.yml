@@ -65,8 +65,8 @@ jobs:
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v7
-      - run: rustup toolchain install 1.88 --profile minimal
-      - run: cargo +1.88 check --locked --all-targets
+      - run: rustup toolchain install 1.100 --profile minimal
+      - run: cargo +1.100 check --locked --all-targets
   deny:
     runs-on: ubuntu-latest
     steps:

@@ -9,7 +9,7 @@ permissions:
   contents: read
 env:
   CARGO_TERM_COLOR: never
-  RUSTUP_TOOLCHAIN: 1.95.0
+  RUSTUP_TOOLCHAIN: 1.100.1
   HOMEPAGE: ${{ github.server_url }}/${{ github.repository }}
   MAINTAINER: ${{ github.repository_owner }}
 jobs:
@@ -62,7 +62,7 @@ jobs:
     timeout-minutes: 90
     # See the job "swarm" in ci.yml.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init --cgroupns host
       volumes:
         - /mnt/lab:/tmp

@@ -49,7 +49,7 @@ pub struct ShellStore {
 /// A shell record that this process keeps locked until the value is dropped.
 #[derive(Debug)]
 pub struct LockedShell {
-    record: StoredShell,
+    record: Box<StoredShell>,
     /// The locked file, or `None` if the record could not be written.
     file: Option<(PathBuf, File)>,
 }
@@ -93,7 +93,9 @@ impl ShellStore {
     /// Records and locks a shell that is about to start. A write error is returned alongside the
     /// record, so that a full disk does not prevent the shell from starting.
     pub fn register(&self, note: StoredShell) -> (LockedShell, Option<String>) {
-        let Some(dir) = &self.dir else { return (LockedShell { record: note, file: None }, None) };
+        let Some(dir) = &self.dir else {
+            return (LockedShell { record: Box::new(note), file: None }, None);
+        };
         let path = dir.join(format!("{}.json", note.mark));
         let dir = dir.clone();
         let text = format::write(&note);
@@ -106,8 +108,10 @@ impl ShellStore {
             Ok((path, file))
         };
         match DISK.run(write, |(path, _)| drop(fs::remove_file(path))) {
-            Ok(file) => (LockedShell { record: note, file: Some(file) }, None),
-            Err(error) => (LockedShell { record: note, file: None }, Some(error.to_string())),
+            Ok(file) => (LockedShell { record: Box::new(note), file: Some(file) }, None),
+            Err(error) => {
+                (LockedShell { record: Box::new(note), file: None }, Some(error.to_string()))
+            }
         }
     }
 
@@ -138,8 +142,9 @@ fn claim_if_orphaned(path: &Path, swarm: &str) -> Option<LockedShell> {
         return None;
     }
     // The owning process may have removed the file before the lock was acquired.
-    let locked =
-        path.exists().then(|| LockedShell { record: note, file: Some((path.to_owned(), file)) })?;
+    let locked = path
+        .exists()
+        .then(|| LockedShell { record: Box::new(note), file: Some((path.to_owned(), file)) })?;
     if is_abandoned {
         locked.remove();
         return None;

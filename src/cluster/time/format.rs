@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, sync::OnceLock};
 
-use jiff::{Zoned, civil::Date, tz::TimeZone};
+use jiff::{ZonedDateTime, civil::Date, tz::TimeZone};
 
 use crate::Timestamp;
 
@@ -35,7 +35,7 @@ pub fn display_zone() -> TimeZone {
 }
 
 /// Returns the name of the zone at a time, such as `CET`, or `UTC+0545` if it has no abbreviation.
-pub(crate) fn zone_name(time: &Zoned) -> String {
+pub(crate) fn zone_name(time: &ZonedDateTime) -> String {
     let name = time.strftime("%Z").to_string();
     if name.starts_with(['+', '-']) { format!("UTC{name}") } else { name }
 }
@@ -71,11 +71,11 @@ impl Day {
 }
 
 impl Timestamp {
-    fn in_zone(self, zone: &TimeZone) -> Zoned {
-        self.jiff().to_zoned(zone.clone())
+    fn in_zone(self, zone: &TimeZone) -> ZonedDateTime {
+        self.jiff().to_zoned_datetime(zone.clone())
     }
 
-    fn local(self) -> Zoned {
+    fn local(self) -> ZonedDateTime {
         self.in_zone(&display_zone())
     }
 

@@ -1,7 +1,7 @@
 //! Parses the times that users type, on the command line and in the UI.
 
 use jiff::{
-    Zoned,
+    ZonedDateTime,
     civil::{DateTime, Time},
     tz::TimeZone,
 };
@@ -20,11 +20,11 @@ impl Since {
         if let Some(age) = parse_ago(text) {
             return Some(Self::Ago(age));
         }
-        let now = now.jiff().to_zoned(zone.clone());
+        let now = now.jiff().to_zoned_datetime(zone.clone());
         let at = unix_time(text)
             .or_else(|| time_with_offset(text))
             .or_else(|| time_with_zone_name(text, &now))
-            .or_else(|| Some(zone.to_zoned(civil_time(text, &now)?).ok()?.timestamp()))?;
+            .or_else(|| Some(zone.to_zoned_datetime(civil_time(text, &now)?).ok()?.timestamp()))?;
         Some(Self::At(Timestamp::from_nanos(at.as_nanosecond().try_into().ok()?)))
     }
 }
@@ -46,17 +46,18 @@ fn time_with_offset(text: &str) -> Option<jiff::Timestamp> {
 
 /// Parses a time as skep prints it in a sentence, such as `14:03:12 CET`. The name must be `UTC` or
 /// belong to the zone of `now`. It decides which of two times is meant when the clocks go back.
-fn time_with_zone_name(text: &str, now: &Zoned) -> Option<jiff::Timestamp> {
+fn time_with_zone_name(text: &str, now: &ZonedDateTime) -> Option<jiff::Timestamp> {
     let (time, name) = text.rsplit_once(' ')?;
     let zone = if name == "UTC" { TimeZone::UTC } else { now.time_zone().clone() };
-    let candidates = zone.to_ambiguous_zoned(civil_time(time, &now.with_time_zone(zone.clone()))?);
+    let candidates =
+        zone.to_ambiguous_zoned_datetime(civil_time(time, &now.with_time_zone(zone.clone()))?);
     let mut candidates = [candidates.clone().earlier(), candidates.later()].into_iter().flatten();
     candidates.find(|time| zone_name(time) == name).map(|time| time.timestamp())
 }
 
 /// Parses a time without an offset. A day starts at midnight, and a time of day is
 /// its last occurrence.
-fn civil_time(text: &str, now: &Zoned) -> Option<DateTime> {
+fn civil_time(text: &str, now: &ZonedDateTime) -> Option<DateTime> {
     let today = now.date();
     let yesterday = now.date().yesterday().ok()?;
     if let Some(time) = time_of_day(text) {

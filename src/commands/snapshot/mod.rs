@@ -269,7 +269,7 @@ fn cluster_text(cluster: &Value) -> String {
         let list = cluster["unknown"].as_array().into_iter().flatten();
         let reason = list.filter(|u| u["part"].as_str() == Some(&title.to_lowercase()));
         // Without a leader, every list is missing for the same reason.
-        let error = Some(&cluster["error"]).filter(|_| rows.is_null());
+        let error = rows.is_null().then_some(&cluster["error"]);
         let reason = reason.map(|u| &u["why"]).chain(error);
         let reason = reason.filter_map(Value::as_str).map(clean).next();
         if let Some(reason) = &reason {

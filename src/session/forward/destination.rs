@@ -90,7 +90,10 @@ fn pick_address(listeners: &[SocketAddr], port: u16) -> Option<IpAddr> {
 impl Destination {
     /// Prompts for a login if no task of the forward's target is reachable without one.
     pub async fn log_in(forward: &Forward) -> Option<()> {
-        let nodes = Some(&forward.starter.nodes).filter(|_| can_prompt())?;
+        if !can_prompt() {
+            return None;
+        }
+        let nodes = &forward.starter.nodes;
         let (manager, manager_node) = nodes.manager().await?;
         let mut tasks = running_tasks(&manager, &forward.plan.target).await.ok()?;
         tasks.shared_sort_by_key(|task| (task.node.as_ref() != Some(&manager_node), task.slot));

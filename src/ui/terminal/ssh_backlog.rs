@@ -98,8 +98,8 @@ fn v6(address: IpAddr) -> Option<String> {
 
 /// Formats `octets` as hexadecimal 32-bit words in native byte order, as procfs does.
 fn hex_words(octets: &[u8]) -> String {
-    let word = |chunk: &[u8]| u32::from_ne_bytes(chunk.try_into().unwrap_or_default());
-    octets.chunks_exact(4).map(|chunk| format!("{:08X}", word(chunk))).collect()
+    let (words, _) = octets.as_chunks();
+    words.iter().map(|word| format!("{:08X}", u32::from_ne_bytes(*word))).collect()
 }
 
 /// Returns the `tx_queue` value of the row that contains `address_pair`.

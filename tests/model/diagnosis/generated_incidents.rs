@@ -208,7 +208,7 @@ impl Incident {
                     ("id-of-shop_back".into(), format!("{}/24", self.address(index)).into())
                 }),
             );
-            let fault = Some(self.fault).filter(|_| index == self.faulty());
+            let fault = (index == self.faulty()).then_some(self.fault);
             let is_unused = index > 0 && self.clients[index].is_none();
             if fault == Some(Fault::Stopped) && self.is_fixed {
                 change(service, 3, REPLICAS, json!(0));

@@ -72,9 +72,10 @@ impl Alarms {
             let is_baseline = !is_loaded || self.checked_clusters.insert(no);
             if let Some(mut disconnect) = disconnect_finding(cluster, now) {
                 let key = (no, "link", disconnect.cluster.clone());
-                match previous.remove(&key) {
-                    Some(existing) => disconnect.carry_over(&existing),
-                    None => disconnected = Some(no).filter(|_| !is_first).or(disconnected),
+                if let Some(existing) = previous.remove(&key) {
+                    disconnect.carry_over(&existing);
+                } else if !is_first {
+                    disconnected = Some(no);
                 }
                 self.findings.insert(key, disconnect);
             }

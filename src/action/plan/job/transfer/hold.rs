@@ -76,7 +76,8 @@ impl Hold {
     ) -> Result<Value, DocumentError> {
         let mut spec = self.spec.clone();
         remove_transfer_labels(&mut spec);
-        stop(&mut spec, Some(&self.node).filter(|_| !self.is_roaming))?;
+        let node = if self.is_roaming { None } else { Some(&self.node) };
+        stop(&mut spec, node)?;
         set_field(&mut spec, &["Labels", TRANSFER_LABEL], id)?;
         set_field(&mut spec, &["Labels", TRANSFER_OWNER_LABEL], owner)?;
         if let Some(target) = target {
