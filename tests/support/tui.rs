@@ -178,7 +178,8 @@ impl Tui {
         }
     }
 
-    /// Presses `y` until the plan closes. A plan that has just changed ignores a confirmation.
+    /// Presses `y` until the plan closes. A plan that has just changed ignores a confirmation, and
+    /// a plan opens again if the Swarm has changed before the confirmation.
     pub fn confirm_plan(&mut self) {
         self.wait_for_text(LONG_TIMEOUT, "y apply");
         let started_at = Instant::now();
@@ -186,9 +187,9 @@ impl Tui {
             assert!(started_at.elapsed() < LONG_TIMEOUT, "still open:\n{}", self.screen());
             self.keys("y");
             self.allow_time_for(|screen| !screen.contains("y apply"));
+            // Esc would still cancel the change.
+            self.wait_until(LONG_TIMEOUT, "the plan is checked", |s| !s.contains("╭ Checking"));
         }
-        // Esc would still cancel the change.
-        self.allow_time_for(|screen| !screen.contains("╭ Checking"));
     }
 
     /// Waits for the `effect` of a key, but only briefly, because skep may have ignored the key.
