@@ -9,7 +9,7 @@ use bollard::Docker;
 use bytes::Bytes;
 use skep_cluster::{Network, NetworkId, Timestamp};
 
-use super::{client::Engine, error::Result, gate::Limits, lists::percent_encode};
+use super::{client::Engine, error::Result, gate::Limits};
 
 /// Timeout for the response headers of optional lookups.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,9 +39,8 @@ impl Engine {
     /// # Errors
     /// Returns an error if the network cannot be read.
     pub async fn unlisted_network(&self, id: &NetworkId) -> Result<Option<Network>> {
-        let encoded_id = percent_encode(id.as_str());
         let inspect =
-            |docker: Docker| async move { docker.inspect_network(&encoded_id, None).await };
+            |docker: Docker| async move { docker.inspect_network(id.as_str(), None).await };
         let network = match self.call(TIMEOUT, Limits::OPTIONAL, inspect).await {
             Ok(network) => network,
             Err(error) if error.is_not_found(id.as_str()) => return Ok(None),

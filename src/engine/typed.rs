@@ -32,11 +32,10 @@ const BOLLARD_TIMEOUT_SECS: u64 = 3_600;
 impl Engine {
     /// Makes one bollard call. `timeout` applies to the response headers and `limits` to the body.
     ///
-    /// bollard inserts IDs and names into the path as they are, so percent-encode them first.
+    /// bollard percent-encodes IDs and names, so pass them as they are.
     ///
     /// ```ignore
-    /// let id = percent_encode(id);
-    /// let inspect = |docker: Docker| async move { docker.inspect_container(&id, None).await };
+    /// let inspect = |docker: Docker| async move { docker.inspect_container(id, None).await };
     /// let image = self.call(TIMEOUT, Limits::OPTIONAL, inspect).await?;
     /// ```
     pub(super) async fn call<T, F>(

@@ -150,8 +150,8 @@ impl Engine {
         container: &str,
         timeout: Duration,
     ) -> Result<ContainerInspectResponse> {
-        let id = percent_encode(container);
-        let inspect = |docker: Docker| async move { docker.inspect_container(&id, None).await };
+        let inspect =
+            |docker: Docker| async move { docker.inspect_container(container, None).await };
         self.call(timeout, Limits::OPTIONAL, inspect).await
     }
 

@@ -9,8 +9,7 @@ use bollard::{
     Docker,
     models::{ContainerSummary, ImageSummary, MountPoint},
     query_parameters::{
-        ListContainersOptions, ListImagesOptions, ListVolumesOptions, RemoveImageOptions,
-        RemoveVolumeOptions,
+        ListContainersOptions, ListImagesOptions, ListVolumesOptions, RemoveVolumeOptions,
     },
 };
 use skep_base::text::truncate_message;
@@ -206,11 +205,8 @@ impl Engine {
     /// # Errors
     /// Fails without a cleanup grant, or if the engine rejects the request.
     pub async fn remove_image(&self, id_or_name: &str) -> Result<()> {
-        let id = percent_encode(id_or_name);
-        let remove = |docker: Docker| async move {
-            docker.remove_image(&id, None::<RemoveImageOptions>, None).await
-        };
-        self.call(DISK_TIMEOUT, Limits::BUFFERED, remove).await.map(drop)
+        // bollard leaves the slashes in a name unescaped, but the gate allows only one segment.
+        self.delete(&format!("/images/{}", percent_encode(id_or_name)), DISK_TIMEOUT).await
     }
 
     /// Removes a volume and its data.
@@ -218,9 +214,8 @@ impl Engine {
     /// # Errors
     /// Fails without a cleanup grant, or if the engine rejects the request.
     pub async fn remove_volume(&self, name: &str) -> Result<()> {
-        let name = percent_encode(name);
         let remove = |docker: Docker| async move {
-            docker.remove_volume(&name, None::<RemoveVolumeOptions>).await
+            docker.remove_volume(name, None::<RemoveVolumeOptions>).await
         };
         self.call(DISK_TIMEOUT, Limits::BUFFERED, remove).await
     }

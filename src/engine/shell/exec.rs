@@ -136,8 +136,7 @@ impl Engine {
     /// Fails if the request fails. The engine forgets an exec instance when its
     /// container is removed.
     pub async fn exec_state(&self, exec: &str) -> Result<ExecState> {
-        let id = percent_encode(exec);
-        let inspect = |docker: Docker| async move { docker.inspect_exec(&id).await };
+        let inspect = |docker: Docker| async move { docker.inspect_exec(exec).await };
         let exec = self.call(REQUEST_TIMEOUT, Limits::OPTIONAL, inspect).await?;
         Ok(ExecState::new(exec.running, exec.exit_code, exec.pid))
     }

@@ -28,10 +28,10 @@ impl Engine {
     /// Fails if the container doesn't exist (404) or isn't running (409), or if `ps` on the node
     /// doesn't support the columns.
     pub async fn processes(&self, container: &str) -> Result<Vec<Process>> {
-        let id = percent_encode(container);
-        let path = format!("/containers/{id}/top");
+        let path = format!("/containers/{}/top", percent_encode(container));
         let options = TopOptions { ps_args: format!("-eo {}", PS_COLUMNS.join(",")) };
-        let top = |docker: Docker| async move { docker.top_processes(&id, Some(options)).await };
+        let top =
+            |docker: Docker| async move { docker.top_processes(container, Some(options)).await };
         let list = self.call(REQUEST_TIMEOUT, Limits::OPTIONAL, top).await?;
         let rows = list.processes.unwrap_or_default();
         let processes: Option<Vec<Option<Process>>> =
