@@ -55,17 +55,19 @@ impl Executor {
             }
         }
 
-        // The marker records how far the deploy got, in case skep dies.
+        // The marker records how far the deploy got, in case skep dies. It starts after the checks
+        // of secrets, because a deploy that fails one of them leaves the stack as it was.
         let all_steps = plan.steps();
         let is_last_stage = earlier_steps.len() + steps.len() == all_steps.len();
-        let mut marker = if plan.is_deploy() {
-            self.mark_deploy_started(&plan.stack, &deploy, &all_steps)
-        } else {
-            None
+        let first_change = all_steps.iter().take_while(|step| step.is_secret_check()).count();
+        let mut applied = earlier_steps.len();
+        let start_marker = |applied: usize| {
+            if !plan.is_deploy() {
+                return None;
+            }
+            self.mark_deploy_started(&plan.stack, &deploy, &all_steps, applied)
         };
-        for _ in &earlier_steps {
-            marker.iter_mut().for_each(DeployProgressFile::record_write);
-        }
+        let mut marker = if applied >= first_change { start_marker(applied) } else { None };
 
         let mut hasher = CredentialHasher::new(&plan.swarm);
         let mut fingerprints = BTreeMap::new();
@@ -85,7 +87,13 @@ impl Executor {
                 continue;
             };
 
-            marker.iter_mut().for_each(DeployProgressFile::record_write);
+            applied += 1;
+            if applied == first_change {
+                marker = start_marker(applied);
+            } else if let Some(marker) = &mut marker {
+                marker.record_write();
+            }
+
             if writes_service_spec(&step) && plan.is_new_deploy() {
                 // Use the engine's spec, because the plan lacks the IDs of newly created objects.
                 if let Some(current) = self.written_object(&step, version).await {

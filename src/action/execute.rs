@@ -97,19 +97,26 @@ impl Executor {
         Self { history: Some(history), versions, ..self }
     }
 
-    /// Stores a marker for a deploy that is about to start. A failure is only logged, because the
-    /// audit log also records each write.
+    /// Stores a marker for a deploy that has applied the first `applied` of its `steps`. A failure
+    /// is only logged, because the audit log also records each write.
     pub(super) fn mark_deploy_started(
         &self,
         stack: &str,
         deploy: &StackDeploy,
         steps: &[Step],
+        applied: usize,
     ) -> Option<DeployProgressFile> {
         let writes = steps.iter().map(Step::title).collect();
-        self.versions.begin_deploy(&self.cluster, stack, deploy, writes).unwrap_or_else(|error| {
+        let started = self.versions.begin_deploy(&self.cluster, stack, deploy, writes);
+        let mut marker = started.unwrap_or_else(|error| {
             tracing::error!(%error, "cannot record the start of the deploy");
             None
-        })
+        })?;
+
+        for _ in 0..applied {
+            marker.record_write();
+        }
+        Some(marker)
     }
 
     /// Returns the endpoint that writes are sent to.

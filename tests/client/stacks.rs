@@ -299,6 +299,28 @@ fn hold_second_update(path: &Path, upstream: &Path) -> tokio::sync::oneshot::Rec
     receiver
 }
 
+/// A rejected secret stops the deploy before it has changed anything.
+#[tokio::test(flavor = "multi_thread")]
+async fn deploy_with_a_changed_secret_leaves_no_unfinished_deploy() {
+    if !have_docker().await {
+        return;
+    }
+    let (demo, dir) = serve("calm", &[]);
+    let host = host(&demo);
+    let first = file(dir.path(), "a.yml", &[]);
+    let second = file(dir.path(), "b.yml", &[("app:1.0", "app:1.1")]);
+    let deploy = async |file: &str| {
+        skep(&["-H", &host, "stack", "deploy", "new", "-c", file, "--yes"]).await
+    };
+    assert_eq!(deploy(&first).await.0, 0);
+
+    std::fs::write(dir.path().join("pw.txt"), "other").unwrap();
+    assert_eq!(deploy(&second).await.0, 1);
+
+    let (code, out, err) = skep(&["-H", &host, "stack", "drift", "new"]).await;
+    assert_eq!(code, 0, "{out}{err}");
+}
+
 /// The deploy is killed between two writes. Later commands report which steps may be missing.
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupted_deploy_is_reported_until_it_is_repeated() {

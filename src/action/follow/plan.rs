@@ -287,7 +287,7 @@ impl PlanTracker {
             }
             _ if self.stop.is_some() => return None,
             Outcome::Rejected(error)
-                if is_secret_check(&step) && error.contains(IMMUTABLE_DATA_ERROR) =>
+                if step.is_secret_check() && error.contains(IMMUTABLE_DATA_ERROR) =>
             {
                 let reason = format!(
                     "the file has changed, but secrets are immutable. Deploy with --rotate-secret \
@@ -585,12 +585,7 @@ fn is_service(step: &Step) -> bool {
     step.target.kind() == StackObject::Service.as_str()
 }
 
-/// Returns true if `step` only compares an existing secret with its file.
-fn is_secret_check(step: &Step) -> bool {
-    matches!(&step.target, Target::Object(StackObject::Secret, _)) && !step.after["Data"].is_null()
-}
-
 /// Returns the title under which a plan reports `step`.
 pub fn step_title(step: &Step) -> String {
-    if is_secret_check(step) { format!("check secret {}", step.name) } else { step.title() }
+    if step.is_secret_check() { format!("check secret {}", step.name) } else { step.title() }
 }

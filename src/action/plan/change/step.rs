@@ -6,7 +6,7 @@ use skep_cluster::{Store, scheduling::EvictionImpact, spec::same_spec};
 use super::Change;
 use crate::{
     plan::object::{Document, Target},
-    spec::{DiffLine, PrivateValues, diff},
+    spec::{DiffLine, PrivateValues, StackObject, diff},
 };
 
 /// The planned change to a single object.
@@ -41,6 +41,12 @@ pub struct Step {
 }
 
 impl Step {
+    /// Returns true if the step only compares an existing secret with its file.
+    pub(crate) fn is_secret_check(&self) -> bool {
+        matches!(self.target, Target::Object(StackObject::Secret, _))
+            && !self.after["Data"].is_null()
+    }
+
     /// Returns the diff for the audit file. A deploy records none for the objects that it creates
     /// or removes.
     pub(crate) fn audit_diff(&self) -> Vec<String> {
