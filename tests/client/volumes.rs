@@ -47,6 +47,17 @@ async fn backup_is_private_and_restores_only_if_it_is_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn restore_without_an_archive_fails_before_its_plan() {
+    let (demo, dir) = serve("calm", &[]);
+    for path in [&dir.path().join("missing.tar.gz"), dir.path()] {
+        let restore = format!("restore shop_db_data {} --replace", path.display());
+        let (code, out, err) = volume(&host(&demo), &restore).await;
+        assert_eq!((code, out.as_str(), err.lines().count()), (1, "", 1), "{err}");
+        assert!(err.contains(path.to_str().unwrap()), "{err}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn demo_moves_a_service_and_copies_an_image_between_its_nodes() {
     for line in ["service move shop_db --to node-4", "image copy postgres:16 --to node-5"] {
         let args: Vec<&str> = ["--demo=calm"].into_iter().chain(line.split(' ')).collect();

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use skep_action::plan::{
     task::TaskRequest,
     transfer::{BackupMode, CopyChoice, TransferRequest},
@@ -99,7 +99,20 @@ pub async fn back_up(cx: &CommandContext<'_>, args: &BackupArgs) -> Result<u8> {
     job::run(cx, TaskRequest::Transfer(backup), args.confirm).await
 }
 
+/// Fails if `path` is missing or a directory. A named pipe passes without being opened, because it
+/// can be read only once.
+fn require_archive(path: &Path) -> Result<()> {
+    let metadata = path.metadata().with_context(|| format!("can't read {}", path.display()))?;
+    ensure!(!metadata.is_dir(), "{} is a directory, and not an archive", path.display());
+    Ok(())
+}
+
 pub async fn restore(cx: &CommandContext<'_>, args: &RestoreArgs) -> Result<u8> {
+    let input = file(&args.file);
+    if let Some(path) = &input {
+        require_archive(path)?;
+    }
+
     let volume = args.name.clone();
     let node = args.node.clone();
     let copy = CopyChoice { volume, node, allows_stale: args.stale };
@@ -107,7 +120,7 @@ pub async fn restore(cx: &CommandContext<'_>, args: &RestoreArgs) -> Result<u8> 
         copy,
         replace: args.replace,
         strip: args.strip_components,
-        input: file(&args.file),
+        input,
     };
     job::run(cx, TaskRequest::Transfer(restore), args.confirm).await
 }
