@@ -6,7 +6,7 @@ use anyhow::{Error, Result, anyhow};
 use skep_action::audit::Audit;
 use skep_cluster::{Store, Timestamp, grant::ShellGrant};
 use skep_config::{ConfigFile, NodeConfig, state_dir};
-use skep_demo::Demo;
+use skep_demo::{Demo, Opening};
 use skep_engine::connect::{
     ClusterSelection, ClusterTarget, CredentialStore, DockerDir, Endpoint, UnopenedCluster, choose,
     configured_clusters, unopened_clusters,
@@ -66,7 +66,9 @@ impl<'f> CommandContext<'f> {
         let mut choice = match &cli.demo {
             None => choose(&cli.hosts, &cli.contexts, file, &docker, env).exit_code(USAGE)?,
             Some(scenario) => {
-                let started = skep_demo::start(scenario).await.map_err(Error::msg);
+                let opening =
+                    if cli.command.is_some() { Opening::DuringIncidents } else { Opening::Start };
+                let started = skep_demo::start(scenario, opening).await.map_err(Error::msg);
                 let clusters = vec![demo_cluster(demo.insert(started.exit_code(USAGE)?), file)];
                 ClusterSelection { clusters, ..ClusterSelection::default() }
             }

@@ -71,8 +71,12 @@ pub struct Size {
 
 /// The default scenario, which the user can pace.
 pub const STORY: &str = "story";
+/// The scenario in which several incidents build up.
+const INCIDENTS: &str = "incidents";
+/// The time in which all of those incidents have started.
+const INCIDENTS_LEAD_TIME: Duration = Duration::from_secs(60);
 /// The names of the scenarios.
-pub const SCENARIOS: [&str; 4] = [STORY, "incidents", "calm", "stall"];
+pub const SCENARIOS: [&str; 4] = [STORY, INCIDENTS, "calm", "stall"];
 
 /// Options for the embedded Swarm.
 #[derive(Clone, Debug)]
@@ -294,17 +298,30 @@ fn bind(socket: &Path) -> Result<tokio::net::UnixListener, StartError> {
     tokio::net::UnixListener::bind(socket).map_err(file_error)
 }
 
+/// The point of a scenario at which the demo opens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Opening {
+    /// The start, for a user who watches the incidents build up.
+    Start,
+    /// A time at which the incidents are in progress, for a command that looks only once.
+    DuringIncidents,
+}
+
 /// Serves a scenario on private sockets, for `--demo`. Its Swarm also has a stack with long names.
 ///
 /// # Errors
 /// Fails if the scenario is unknown or the socket can't be created.
-pub async fn start(scenario: &str) -> Result<Demo, StartError> {
+pub async fn start(scenario: &str, opening: Opening) -> Result<Demo, StartError> {
     let dir = create_temp_dir()?;
     let options =
         Options { scenario: scenario.to_owned(), size: None, seed: 1, faults: Faults::default() };
-    let mut sim = story::build(&options)?;
+    let skips_ahead = scenario == INCIDENTS && opening == Opening::DuringIncidents;
+    let lead_time = if skips_ahead { INCIDENTS_LEAD_TIME } else { Duration::ZERO };
+    let mut sim = story::build_in_the_past(&options, lead_time)?;
     portal::add(&mut sim);
     sim.has_varying_logs = true;
+    sim.advance(lead_time);
+
     let mut demo = Demo::serve_sim(&dir.join("docker.sock"), sim, options.faults)?;
     demo.dir = Some(dir.clone());
     demo.serve_nodes(&dir)?;

@@ -2,10 +2,12 @@
 //! Swarms of any size.
 
 use base64::Engine as _;
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use super::{
-    Options, StartError,
+    INCIDENTS, Options, STORY, StartError,
     containers::stats::{LEAK_KILLED_AT, kill_leaking_task},
     generated::generate_swarm,
     objects::ObjectKind,
@@ -25,18 +27,26 @@ const TRAEFIK_IMAGE: &str = "traefik:v3.7";
 /// # Errors
 /// Fails if the scenario is unknown.
 pub(super) fn build(options: &Options) -> Result<Sim, StartError> {
-    let now = i64::try_from(jiff::Timestamp::now().as_nanosecond()).unwrap_or(0);
+    build_in_the_past(options, Duration::ZERO)
+}
+
+/// Builds the Swarm as it was `lead_time` ago. The caller advances it to the present.
+///
+/// # Errors
+/// Fails if the scenario is unknown.
+pub(super) fn build_in_the_past(options: &Options, lead_time: Duration) -> Result<Sim, StartError> {
+    let now = i64::try_from((jiff::Timestamp::now() - lead_time).as_nanosecond()).unwrap_or(0);
     let mut sim = Sim::new(now, options.seed);
     match (options.size, options.scenario.as_str()) {
         (Some(size), _) => generate_swarm(&mut sim, size),
-        (None, "story") => {
+        (None, STORY) => {
             sim.now -= outage::LEAD_TIME;
             build_shop(&mut sim);
             add_routes(&mut sim);
             outage::start(&mut sim);
             schedule_story(&mut sim);
         }
-        (None, "incidents") => {
+        (None, INCIDENTS) => {
             build_shop(&mut sim);
             add_routes(&mut sim);
             schedule_story(&mut sim);
@@ -520,8 +530,6 @@ fn image_of(sim: &Sim, name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::Faults;
 

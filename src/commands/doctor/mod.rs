@@ -87,7 +87,8 @@ pub async fn run(cli: &Cli, file: Result<ConfigFile, ConfigError>, json: bool) -
     let file = file.unwrap_or_else(|_| with_contact_limits(ConfigFile::default(), cli));
     let has_explicit_target = !cli.hosts.is_empty() || !cli.contexts.is_empty();
     if let Some(scenario) = &cli.demo {
-        let demo = skep_demo::start(scenario).await.map_err(Error::msg).exit_code(USAGE)?;
+        let started = skep_demo::start(scenario, skep_demo::Opening::DuringIncidents).await;
+        let demo = started.map_err(Error::msg).exit_code(USAGE)?;
         checks.extend(cluster::check_all(&[demo_cluster(&demo, &file)], &file).await);
     } else if is_config_valid || has_explicit_target {
         // Without its config file, skep would otherwise check a cluster that the user doesn't mean.
