@@ -136,7 +136,9 @@ fn plan_and_apply(lab: &Lab, case: &Case) -> Attempt {
     let deploy = if is_blocked {
         docker_deploy(lab, case, &case.after)
     } else {
-        skep_stack(lab, case, &["deploy", "--yes", "--detach"])
+        // Some changes put a volume's data at risk. They must reach the engine too, or their
+        // predictions would go unchecked.
+        skep_stack(lab, case, &["deploy", "--yes", "--fail-on=never", "--detach"])
     };
     Attempt { plan, is_blocked, deploy }
 }
