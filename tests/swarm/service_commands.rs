@@ -68,7 +68,8 @@ const ALTERNATIVES: [&str; 14] = [
     "--mount-add=src=a,dst=/a | --mount-add=type=tmpfs,dst=/a | --mount-rm=/a",
     "--mount-add=src=b,dst=/b,ro | --mount-rm=/b",
     "--ulimit-add=core=0 | --ulimit-add=core=1:2 --ulimit-rm=core | --ulimit-rm=core",
-    "--host-add=a:10.0.0.1 | --host-add=a:10.0.0.2 --host-rm=a | --host-rm=a:10.0.0.1",
+    "--host-add=a:10.0.0.1 | --host-rm=a:10.0.0.1 | --host-add=b:10.0.0.2 --host-rm=b | \
+     --host-add=b:10.0.0.3 --host-rm=b",
     "--secret-rm=flag_secret | --secret-rm=flag_secret \
      --secret-add=source=flag_secret,target=s,mode=0400",
     "--no-healthcheck | --health-cmd=true | --health-retries=2 | --health-cmd= --health-timeout=1s",
