@@ -237,6 +237,11 @@ fn closest_section<'a>(earlier: &'a [DescribedFlags], args: &[&Arg]) -> Option<&
     earlier.iter().filter(|section| repeated(section) >= MIN_REPEATED_FLAGS).max_by_key(repeated)
 }
 
+/// Returns true for a flag that sets one field of a service's spec, as in `docker service update`.
+fn is_spec_flag(arg: &Arg) -> bool {
+    arg.get_help_heading() == Some("Spec")
+}
+
 fn flag_names(args: &[&Arg]) -> String {
     let names = Vec::from_iter(args.iter().map(|arg| format!("--{}", arg.get_long().unwrap())));
     code_list(names.iter().map(String::as_str))
@@ -263,6 +268,7 @@ fn subcommand_sections(
         let (shared, own): (Vec<_>, Vec<_>) = arguments(sub)
             .filter(|arg| !arg.is_global_set())
             .partition(|arg| shared_rows.contains(&flag_row(arg)));
+        let (spec, own): (Vec<_>, Vec<_>) = own.into_iter().partition(|arg| is_spec_flag(arg));
         let closest = closest_section(described, &own);
         let (repeated, own): (Vec<_>, Vec<_>) =
             own.into_iter().partition(|arg| closest.is_some_and(|section| section.contains(arg)));
@@ -271,6 +277,12 @@ fn subcommand_sections(
         }
         if let Some(closest) = closest {
             section += &format!("\nAs in `{}`: {}", closest.command, flag_names(&repeated));
+        }
+        if !spec.is_empty() {
+            section += &format!(
+                "\nThese flags change the spec, and `{name} --help` describes each: {}",
+                flag_names(&spec)
+            );
         }
         if !shared.is_empty() {
             section += &format!("\nShared flags: {}", flag_names(&shared));
@@ -297,6 +309,12 @@ fn flag_row(arg: &Arg) -> [String; 2] {
     if arg.get_action().takes_values() && !arg.is_require_equals_set() {
         for value in arg.get_value_names().unwrap_or_default() {
             usage += &format!(" {value}");
+        }
+        let values = arg.get_possible_values();
+        let values = Vec::from_iter(values.iter().filter(|value| !value.is_hide_set()));
+        if values.iter().any(|value| !help.contains(value.get_name())) {
+            let names = code_list(values.iter().map(|value| value.get_name()));
+            description += &format!(" One of {}.", names.trim_end());
         }
         for default in arg.get_default_values() {
             description += &format!(" Default: `{}`.", default.to_string_lossy());
