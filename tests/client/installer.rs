@@ -1,4 +1,4 @@
-//! Runs the install script that `.ci/release` generates against a local web server.
+//! Runs the publishing steps of `.ci/release`, and its install script against a local web server.
 
 use std::{
     fs,
@@ -43,6 +43,26 @@ async fn serve(dist: PathBuf) -> String {
     };
     tokio::spawn(axum::serve(listener, Router::new().route("/{name}", get(file))).into_future());
     url
+}
+
+/// The workflow checks the tag before it installs Rust, and publishes without installing it.
+#[tokio::test]
+async fn version_and_notes_need_no_compiler() {
+    let tools = tempfile::tempdir().unwrap();
+    write_script(&tools.path().join("rustc"), "exit 1");
+    let path = format!("{}:{}", tools.path().display(), std::env::var("PATH").unwrap());
+    let homepage = "https://example.invalid/owner/skep";
+    let run_step = async |step: &str| {
+        let mut command = Command::new("bash");
+        command.args([".ci/release", step]).env("PATH", &path).env("HOMEPAGE", homepage);
+        String::from_utf8(command.output().await.unwrap().stdout).unwrap()
+    };
+
+    let version = env!("CARGO_PKG_VERSION");
+    assert_eq!(run_step("version").await.trim(), version);
+    let notes = run_step("notes").await;
+    let installer = format!("{homepage}/releases/download/v{version}/install.sh");
+    assert!(notes.contains(&installer), "{notes}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
