@@ -263,9 +263,14 @@ impl NodeFacts {
 }
 
 impl NodeContents {
-    /// Returns true if the host path was checked, and is a file or has files.
-    pub fn has_files_in(&self, path: &str) -> bool {
-        self.paths.get(path) == Some(&true) && !self.empty_paths.contains(path)
+    /// Returns true unless a check has found the host path missing or empty.
+    pub fn may_have_files_in(&self, path: &str) -> bool {
+        self.paths.get(path) != Some(&false) && !self.empty_paths.contains(path)
+    }
+
+    /// Returns true if the host path is a directory without files, and is not on shared storage.
+    pub fn is_empty_and_local(&self, path: &str) -> bool {
+        self.empty_paths.contains(path) && !self.shared_paths.contains(path)
     }
 
     /// Returns the image that the engine resolves `reference` to. The reference may be an ID.

@@ -320,8 +320,8 @@ pub(in crate::plan) fn bind_mount_risk(service: &Service, store: &Store) -> Opti
     Some(Risk::BindMountEmpty { service: name, path, nodes, pin })
 }
 
-/// Returns a host path in which `service` has files of its own, and the nodes on which a new task
-/// would find that directory empty. A node without the directory can't start the task at all.
+/// Returns a host path in which `service` may have files of its own, and the nodes on which a new
+/// task would find that directory empty. A node without the directory can't start the task at all.
 fn empty_bind_mount(service: &Service, store: &Store) -> Option<(String, Vec<String>)> {
     if service.mode.is_global() {
         return None;
@@ -330,14 +330,16 @@ fn empty_bind_mount(service: &Service, store: &Store) -> Option<(String, Vec<Str
     let homes = nodes_with_data(service, store);
 
     for path in service.exclusive_mounts().filter_map(Mount::host_path) {
-        let mut home_contents = homes.iter().filter_map(|home| facts.get(home));
-        if !home_contents.any(|contents| contents.has_files_in(path)) {
+        // A script often reaches only the manager, so an unchecked node may well have files.
+        let may_have_files =
+            |home: &NodeId| facts.get(home).is_none_or(|contents| contents.may_have_files_in(path));
+        if !homes.iter().any(may_have_files) {
             continue;
         }
 
         let is_empty_there = |node: &&Node| {
             may_run(service, node)
-                && facts.get(&node.id).is_some_and(|contents| contents.empty_paths.contains(path))
+                && facts.get(&node.id).is_some_and(|contents| contents.is_empty_and_local(path))
         };
         let empty = store.nodes().filter(is_empty_there);
         let mut nodes = Vec::from_iter(empty.map(|node| store.node_label(&node.id)));

@@ -21,6 +21,9 @@ use super::{
 
 /// The time allowed for reading the nodes, and again for the registry lookups.
 const TIMEOUT: Duration = Duration::from_secs(4);
+/// The time allowed for reading the nodes if a task may leave files behind. A node that responds too
+/// late can't show that its directory is empty, so this covers a slow login too.
+const DATA_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Runs `query`. Each image is looked up in its registry at most once, and only if a node lacks it,
 /// because a lookup counts against Docker Hub's pull limit.
@@ -31,7 +34,8 @@ pub async fn read_node_facts(engines: NodeEngines, query: NodeQuery) -> NodeFact
     engines.on_request().log_in(&survey.nodes).await;
     let surveys = survey_nodes(&engines.on_request(), survey).await;
     let sockets = read_sockets(engines.clone(), query.sockets, false).await;
-    let deadline = Instant::now() + TIMEOUT;
+    let timeout = if query.data_paths.is_empty() { TIMEOUT } else { DATA_TIMEOUT };
+    let deadline = Instant::now() + timeout;
     let read = |node: NodeId| {
         let engines = engines.clone();
         let mut paths = query.paths.get(&node).cloned().unwrap_or_default();

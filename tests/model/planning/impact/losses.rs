@@ -118,6 +118,22 @@ fn bind_mount_is_a_loss_only_if_another_node_has_it_empty() {
 }
 
 #[test]
+fn empty_directory_on_the_manager_is_a_loss_if_the_worker_is_unreadable() {
+    let mut setup = Setup::new(1, &[bind("/srv/db")]).images("m1", Vec::new());
+    let manager = setup.facts.nodes.get_mut(&NodeId::from("id-of-m1")).unwrap();
+    manager.paths.insert("/srv/db".into(), true);
+    assert!(!setup.has_loss(&Change::Force), "the manager has files");
+
+    let manager = setup.facts.nodes.get_mut(&NodeId::from("id-of-m1")).unwrap();
+    manager.empty_paths.insert("/srv/db".into());
+    assert!(setup.has_loss(&Change::Force));
+
+    let manager = setup.facts.nodes.get_mut(&NodeId::from("id-of-m1")).unwrap();
+    manager.shared_paths.insert("/srv/db".into());
+    assert!(!setup.has_loss(&Change::Force), "the share is just as empty on the worker");
+}
+
+#[test]
 fn scale_up_from_zero_is_offered_a_pin_to_the_only_copy() {
     let running = Setup::new(1, &[volume()]);
     let mut idle = running.after(&Change::Scale(ScaleTo::Exactly(0)));
