@@ -11,7 +11,7 @@ use super::{
     claims::Plan,
     site::HOME,
     stack::Stack,
-    table::{Mobility, Operation},
+    table::{Cell, Mobility, Operation, Storage},
 };
 use crate::support::skep_command;
 use crate::tui::{LONG_TIMEOUT, Tui};
@@ -71,11 +71,28 @@ pub fn operate(stack: &Stack<'_>) -> Run {
 }
 
 /// Returns the arguments and the environment that give skep the cell's login and its own state.
-fn settings(stack: &Stack<'_>) -> ([String; 2], [(String, String); 3]) {
-    let config = format!("--config={}", stack.site.config_file().display());
-    let env = ["XDG_STATE_HOME", "XDG_CONFIG_HOME", "DOCKER_CONFIG"];
-    let env = env.map(|name| (name.to_owned(), stack.dir().display().to_string()));
-    ([format!("--host={}", stack.site.lab.endpoint(1)), config], env)
+fn settings(stack: &Stack<'_>) -> ([String; 2], Vec<(String, String)>) {
+    let site = stack.site;
+    let dirs = ["XDG_STATE_HOME", "XDG_CONFIG_HOME", "DOCKER_CONFIG"];
+    let mut env = dirs.map(|name| (name.to_owned(), stack.dir().display().to_string())).to_vec();
+    let (host, config) = if needs_host_shells(stack.cell) {
+        env.extend(site.ssh.env());
+        (site.lab.ssh_endpoint(1), site.ssh_config_file())
+    } else {
+        (site.lab.endpoint(1), site.config_file())
+    };
+    ([format!("--host={host}"), format!("--config={}", config.display())], env)
+}
+
+/// Returns true if the operation may move a bind mount. The Engine API doesn't show what a host's
+/// directory contains, so only a shell tells a local directory from a shared one.
+fn needs_host_shells(cell: &Cell) -> bool {
+    match cell.shape.storage {
+        None => false,
+        Some(Storage::Bind | Storage::Shared) => true,
+        // The other cells of a batch may have bind mounts.
+        Some(_) => cell.operation.is_node_wide(),
+    }
 }
 
 /// Runs a command with `--yes`. If that stops at a loss, accepts the loss, so that the plan's

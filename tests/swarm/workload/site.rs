@@ -12,7 +12,7 @@ use std::{
 use serde_json::Value;
 
 use super::Route;
-use crate::{lab::Lab, registry::Registry};
+use crate::{lab::Lab, reach::Ssh, registry::Registry};
 
 pub const NODES: [u32; 3] = [1, 2, 3];
 /// The node that pinned services run on, and that the drains empty.
@@ -24,6 +24,7 @@ pub struct Site<'l> {
     pub lab: &'l Lab,
     pub route: Route,
     pub registry: Registry<'l>,
+    pub ssh: Ssh,
     /// The memory of one node, in bytes.
     pub memory: u64,
     /// The ID of each of [`NODES`].
@@ -41,6 +42,7 @@ impl<'l> Site<'l> {
             lab,
             route,
             registry: Registry::start(lab),
+            ssh: Ssh::new(&[lab]),
             memory: lab.docker(1, &["info", "--format", "{{.MemTotal}}"]).parse().unwrap(),
             node_ids: NODES.map(node_id).into(),
         };
@@ -59,6 +61,9 @@ impl<'l> Site<'l> {
             config += &endpoint(MESH_NODE);
         }
         fs::write(site.config_file(), config).unwrap();
+        let over_ssh =
+            |node| format!("[nodes.node{node}]\nendpoint = \"{}\"\n", lab.ssh_endpoint(node));
+        fs::write(site.ssh_config_file(), NODES.map(over_ssh).concat()).unwrap();
         site
     }
 
@@ -84,6 +89,11 @@ impl<'l> Site<'l> {
     /// Returns skep's config file, which lets it read every node.
     pub fn config_file(&self) -> PathBuf {
         self.lab.path("workload.toml")
+    }
+
+    /// Returns a config file that also gives skep a shell on every node.
+    pub fn ssh_config_file(&self) -> PathBuf {
+        self.lab.path("workload-ssh.toml")
     }
 
     pub fn set_availability(&self, nodes: &[u32], availability: &str) {
