@@ -254,6 +254,8 @@ impl Screen for Logs {
                 let services = self.log.as_ref()?.target_services(cluster.model.store());
                 (!services.is_empty()).then_some(true)
             }
+            // Without an open log, the key searches the logs of all services.
+            ActionKind::Filter => Some(true),
             ActionKind::Mark | ActionKind::Copy | ActionKind::Enter => Some(self.log.is_some()),
             ActionKind::WidenRange => {
                 Some(self.log.as_ref().is_some_and(|log| log.filter.since.is_some()))
