@@ -38,12 +38,12 @@ jobs:
       - if: runner.os == 'Linux'
         uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
-          go-version: 1.26.8
+          go-version: 1.27.5
           cache: false
       - if: runner.os == 'Linux'
         name: Build the packages and the image
         run: |
-          go install github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.43.0
+          go install github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1
           .ci/release packages "$TARGET"
           IMAGE="skep:$TARGET" .ci/release image "$TARGET"
           docker save --output "target/$TARGET.tar" "skep:$TARGET"
