@@ -303,7 +303,7 @@ fn bind(socket: &Path) -> Result<tokio::net::UnixListener, StartError> {
 pub enum Opening {
     /// The start, for a user who watches the incidents build up.
     Start,
-    /// A time at which the incidents are in progress, for a command that looks only once.
+    /// A time at which the incidents are in progress, for a command that takes one snapshot.
     DuringIncidents,
 }
 

@@ -85,7 +85,7 @@ fn settings(stack: &Stack<'_>) -> ([String; 2], Vec<(String, String)>) {
 }
 
 /// Returns true if the operation may move a bind mount. The Engine API doesn't show what a host's
-/// directory contains, so only a shell tells a local directory from a shared one.
+/// directory contains, so skep needs a shell to distinguish a local directory from a shared one.
 fn needs_host_shells(cell: &Cell) -> bool {
     match cell.shape.storage {
         None => false,
