@@ -54,6 +54,33 @@ pub fn yes_keeps_the_data_of_a_service(lab: &Lab) {
     expect(lab, 0, "service rm ledger scratch");
 }
 
+pub fn yes_keeps_the_files_of_a_bind_mount(lab: &Lab) {
+    // The lab's nodes share this directory, which their sockets don't reveal.
+    let source = lab.path("journal");
+    fs::create_dir_all(&source).unwrap();
+    fs::write(source.join("row"), "1").unwrap();
+    let mount = format!("type=bind,src={},dst=/data", source.display());
+    lab.service("journal", 1, &["--mount", &mount, "--constraint", PIN]);
+    let stops = |line: &str| expect_stop(lab, "journal", || expect(lab, 1, line));
+    expect(lab, 0, "service update journal --force");
+    stops(&format!("service update journal --constraint-rm {PIN}"));
+
+    expect(lab, 0, &format!("service update journal --constraint-rm {PIN} --fail-on never"));
+    for line in ["service update journal --force", "task restart journal.1", "node drain node1"] {
+        let text = stops(line);
+        assert!(text.contains("skep.storage=shared"), "{line}: {text}");
+    }
+
+    expect(lab, 0, "service stop journal");
+    expect(lab, 0, "service start journal");
+    assert!(lab.inspect("journal", "{{.Spec.TaskTemplate.Placement.Constraints}}").contains(PIN));
+
+    let shared = format!("--label-add skep.storage=shared --constraint-rm {PIN}");
+    expect(lab, 0, &format!("service update journal {shared} --force"));
+    stops("service update journal --update-order start-first --force");
+    expect(lab, 0, "service rm journal");
+}
+
 pub fn yes_keeps_the_values_and_ports_of_a_stack(lab: &Lab) {
     let dir = tempfile::tempdir().unwrap();
     let (file, secret) = (dir.path().join("stack.yml"), dir.path().join("token"));

@@ -88,6 +88,10 @@ pub const REGULAR: &[Scenario] = &[
     ),
     shared("losses: --yes keeps the data of a service", losses::yes_keeps_the_data_of_a_service),
     shared(
+        "losses: --yes keeps the files of a bind mount",
+        losses::yes_keeps_the_files_of_a_bind_mount,
+    ),
+    shared(
         "losses: --yes keeps the values and ports of a stack",
         losses::yes_keeps_the_values_and_ports_of_a_stack,
     ),

@@ -376,7 +376,7 @@ const PLAN_LAYERS: [&str; 9] =
     ["object", "risk", "effects", "review", "change", "input", "stack", "maintenance", "job"];
 
 /// The files of `action::plan::effects`, lowest first.
-const EFFECTS: [&str; 26] = [
+const EFFECTS: [&str; 27] = [
     "specified",
     "health_gap",
     "scaling",
@@ -387,6 +387,7 @@ const EFFECTS: [&str; 26] = [
     "prediction",
     "placement",
     "volumes",
+    "bind_mounts",
     "turnover",
     "mounts",
     "startup",

@@ -268,9 +268,9 @@ impl NodeContents {
         self.paths.get(path) != Some(&false) && !self.empty_paths.contains(path)
     }
 
-    /// Returns true if the host path is a directory without files, and is not on shared storage.
-    pub fn is_empty_and_local(&self, path: &str) -> bool {
-        self.empty_paths.contains(path) && !self.shared_paths.contains(path)
+    /// Returns true unless a check has found the host path missing or on shared storage.
+    pub fn may_have_local(&self, path: &str) -> bool {
+        self.paths.get(path) != Some(&false) && !self.shared_paths.contains(path)
     }
 
     /// Returns the image that the engine resolves `reference` to. The reference may be an ID.

@@ -13,6 +13,8 @@ const MAX_PERIODIC_RUN: Duration = Duration::from_secs(3_600);
 const OVERLAP_LABEL: &str = "skep.overlap";
 /// The label that marks a service whose data can be lost.
 const DISPOSABLE_LABEL: &str = "skep.disposable";
+/// The label that states whether all nodes share the host paths of a service.
+const STORAGE_LABEL: &str = "skep.storage";
 /// Host paths that hold no application data, and that services often mount without `:ro`.
 const SYSTEM_PATHS: [&str; 5] = ["/dev", "/proc", "/sys", "/etc/localtime", "/etc/timezone"];
 
@@ -90,6 +92,11 @@ impl Service {
     /// Returns true if the service is labeled as having no data worth a warning.
     pub fn is_disposable(&self) -> bool {
         self.label(DISPOSABLE_LABEL) == Some("true")
+    }
+
+    /// Returns true if a label states that every node has the same files in the service's host paths.
+    pub fn has_shared_storage(&self) -> bool {
+        self.label(STORAGE_LABEL) == Some("shared") || self.overlap() == Overlap::Allow
     }
 
     /// Returns the mounts with data that one task has to itself and passes on to its replacement.

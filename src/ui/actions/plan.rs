@@ -74,7 +74,7 @@ pub(super) fn actions() -> Vec<Action> {
             kind: ActionKind::PinToNode,
             id: "pin",
             keys: &["Ctrl-p"],
-            description: "pin the service to the node that has its local volume",
+            description: "pin the service to the node that has its data",
             contexts: &[Plan],
             writes: true,
             ..DEFAULTS

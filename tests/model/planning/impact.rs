@@ -1,6 +1,7 @@
 //! Tests of the checks that every plan shares: overlapping copies, anonymous volumes, missing
 //! images, rebuilt tags, and the node that has a stopped service's data.
 
+mod bind_mounts;
 mod everyday_changes;
 mod losses;
 mod verdict;
@@ -611,11 +612,8 @@ fn bound_volume_is_treated_as_a_bind_mount_unless_every_node_shares_its_path() {
     mount.filesystem = "none".into();
     mount.device = "/mnt/db".into();
     setup.facts.nodes.values_mut().for_each(|node| node.paths.extend([("/mnt/db".into(), true)]));
-    for node in ["id-of-m1", "id-of-w1"] {
-        assert_eq!(
-            setup.risks(&Change::Force),
-            [Risk::BindMountsStay { services: vec!["db".into()] }]
-        );
+    for node in ["id-of-w1", "id-of-m1"] {
+        assert!(matches!(setup.risks(&Change::Force)[..], [Risk::BindMountMayMove { .. }]));
         setup.facts.nodes.entry(node.into()).or_default().shared_paths.insert("/mnt/db".into());
     }
     assert_eq!(setup.risks(&Change::Force), []);

@@ -147,8 +147,8 @@ fn drain_warns_about_bind_mounts_that_may_hold_data() {
         mount.kind = "bind".into();
         mount.source = source.into();
         mount.read_only = read_only;
-        let expected = Risk::BindMountsStay { services: vec!["db".into()] };
-        assert_eq!(has(&drain(&c), |risk| *risk == expected), warns, "{source}");
+        let is_about_files = |risk: &Risk| matches!(risk, Risk::BindMountMayMove { .. });
+        assert_eq!(has(&drain(&c), is_about_files), warns, "{source}");
     }
 }
 
@@ -164,7 +164,7 @@ fn update_warns_about_a_bind_mount_only_if_the_task_may_leave_it() {
             json!([{ "Type": "bind", "Source": "/srv/db", "Target": "/data" }]);
         spec["Labels"] = labels;
         has(&plan_service(&c, &spec, &Change::Force), |risk| {
-            matches!(risk, Risk::BindMountsStay { .. })
+            matches!(risk, Risk::BindMountMayMove { .. })
         })
     };
     let pin = format!("node.id=={}", c.tasks[0].node.as_ref().unwrap());

@@ -11,7 +11,7 @@ use super::{
     claims::Plan,
     site::HOME,
     stack::Stack,
-    table::{Cell, Mobility, Operation, Storage},
+    table::{Mobility, Operation},
 };
 use crate::support::skep_command;
 use crate::tui::{LONG_TIMEOUT, Tui};
@@ -75,24 +75,13 @@ fn settings(stack: &Stack<'_>) -> ([String; 2], Vec<(String, String)>) {
     let site = stack.site;
     let dirs = ["XDG_STATE_HOME", "XDG_CONFIG_HOME", "DOCKER_CONFIG"];
     let mut env = dirs.map(|name| (name.to_owned(), stack.dir().display().to_string())).to_vec();
-    let (host, config) = if needs_host_shells(stack.cell) {
+    let (host, config) = if stack.cell.shape.has_host_shells {
         env.extend(site.ssh.env());
         (site.lab.ssh_endpoint(1), site.ssh_config_file())
     } else {
         (site.lab.endpoint(1), site.config_file())
     };
     ([format!("--host={host}"), format!("--config={}", config.display())], env)
-}
-
-/// Returns true if the operation may move a bind mount. The Engine API doesn't show what a host's
-/// directory contains, so skep needs a shell to distinguish a local directory from a shared one.
-fn needs_host_shells(cell: &Cell) -> bool {
-    match cell.shape.storage {
-        None => false,
-        Some(Storage::Bind | Storage::Shared) => true,
-        // The other cells of a batch may have bind mounts.
-        Some(_) => cell.operation.is_node_wide(),
-    }
 }
 
 /// Runs a command with `--yes`. If that stops at a loss, accepts the loss, so that the plan's

@@ -122,6 +122,9 @@ impl<'s> Stack<'s> {
             _ => None,
         };
         service["volumes"] = mount.into_iter().collect();
+        if shape.storage == Some(Storage::Shared) {
+            service["deploy"]["labels"] = json!({ "skep.storage": "shared" });
+        }
         if shape.is_pinned {
             let constraint = format!("node.hostname==node{HOME}");
             service["deploy"]["placement"] = json!({ "constraints": [constraint] });

@@ -68,7 +68,8 @@ pub enum Storage {
     ImageVolume,
     /// A bind mount of a directory that each node has its own copy of.
     Bind,
-    /// A bind mount of a directory that all nodes share, as with NFS.
+    /// A bind mount of a directory that all nodes share, as with NFS. A label states this, because
+    /// the directory can't be distinguished from a local one.
     Shared,
 }
 
@@ -98,6 +99,8 @@ pub struct Shape {
     /// True if a node has enough memory for only one task.
     pub fills_node: bool,
     pub restarts: bool,
+    /// True if skep reaches the nodes over SSH, and can see whether a host's directory is empty.
+    pub has_host_shells: bool,
 }
 
 const fn web(replicas: u64) -> Shape {
@@ -111,6 +114,7 @@ const fn web(replicas: u64) -> Shape {
         has_host_port: false,
         fills_node: false,
         restarts: true,
+        has_host_shells: false,
     }
 }
 
@@ -127,6 +131,7 @@ pub const SHAPES: &[(&str, Shape)] = &[
     ("db-anonymous", db(Anonymous)),
     ("db-image-volume", db(ImageVolume)),
     ("db-bind", db(Bind)),
+    ("db-bind-ssh", Shape { has_host_shells: true, ..db(Bind) }),
     ("db-bind-pinned", Shape { is_pinned: true, ..db(Bind) }),
     ("db-shared", db(Shared)),
     ("db-shared-start-first", Shape { starts_first: true, ..db(Shared) }),
@@ -179,6 +184,10 @@ impl Shape {
     fn is_tested_by(&self, operation: Operation) -> bool {
         if operation.has_concurrent_deploy() {
             return self.storage.is_none() && self.mobility() == Mobility::Movable;
+        }
+        // A single command covers all cells of a node-wide operation, and it has only sockets.
+        if self.has_host_shells && operation.is_node_wide() {
+            return false;
         }
         // A service that fills the nodes would starve the cells beside it.
         let is_for_nodes = self.fills_node

@@ -26,7 +26,7 @@ impl Fix {
             (
                 Self::Pin,
                 Risk::VolumeMayMove { pin, .. }
-                | Risk::BindMountEmpty { pin, .. }
+                | Risk::BindMountMayMove { pin, .. }
                 | Risk::VolumeExistsElsewhere { pin, .. }
                 | Risk::VolumeSplit { pin, .. }
                 | Risk::ImageUnavailable { pin, .. },

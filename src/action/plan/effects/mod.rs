@@ -4,6 +4,7 @@
 //! update, edit, rollback, deploy) or an eviction (drain, label or role change). A plan that stops
 //! or starts tasks in another way uses `Turnover`, which holds the checks that all of them share.
 
+pub(super) mod bind_mounts;
 mod cause;
 mod creation;
 mod eviction;

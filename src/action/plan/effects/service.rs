@@ -3,7 +3,7 @@
 use skep_cluster::{Service, ServiceId, Store};
 
 use super::{
-    Prediction, SpecUpdate, Turnover, Uptime,
+    Prediction, SpecUpdate, Turnover, Uptime, bind_mounts,
     cause::Cause,
     eviction, failures, memory, mounts, overlap, predict_moved_tag, running_tasks, spec_risks,
     specified::{mounts_of, with_spec},
@@ -20,7 +20,10 @@ pub(super) fn predict(service: &Service, cause: Cause<'_>, store: &Store) -> Pre
         Cause::Update(update) => predict_spec_change(update, service, store),
         Cause::Eviction(leaving) => {
             let mut prediction = eviction::predict(service, leaving);
-            prediction.risks.extend(volumes::eviction_risks(service, leaving, store));
+            if leaving.rescheduled() > 0 && !service.mode.is_job() && !service.is_disposable() {
+                prediction.risks.extend(volumes::eviction_risk(service));
+                prediction.risks.extend(bind_mounts::eviction_risk(service, store));
+            }
             prediction
         }
     };
@@ -45,7 +48,7 @@ fn predict_spec_change(update: SpecUpdate<'_>, service: &Service, store: &Store)
 
     prediction.risks.extend(overlap::overlap_risk(update, service, &updated, store));
     prediction.risks.extend(volumes::volume_risk(update, service, &updated, store));
-    prediction.risks.extend(volumes::updated_bind_mount_risk(update, service, &updated, store));
+    prediction.risks.extend(bind_mounts::update_risk(update, service, &updated, store));
     // The document may be newer than the store.
     let current = Service { mounts: mounts_of(before), ..service.clone() };
     prediction.absorb(mounts::predict_mounts(Some(&current), &updated, after, store));

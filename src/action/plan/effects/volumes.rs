@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use skep_cluster::{
     Mode, Mount, Node, NodeId, Service, Store,
-    scheduling::{EvictionImpact, Overlap, may_run, may_run_image, meets_constraints},
+    scheduling::{may_run_image, meets_constraints},
     spec::{is_stopped_spec, start_pin},
     volumes::{locate_data, split_volumes, started_tasks},
 };
@@ -28,50 +28,16 @@ pub(in crate::plan) fn movable_volumes(service: &Service) -> impl Iterator<Item 
         .filter(move |mount| can_move && mount.is_local_volume() && !mount.read_only)
 }
 
-/// Returns true if `mount` is a host path with data, unless it is on a network or cluster file
-/// system on each of the service's nodes that could be checked.
-pub(in crate::plan) fn may_stay_behind(mount: &Mount, service: &Service, store: &Store) -> bool {
-    if !mount.holds_data() {
-        return false;
-    }
-    let Some(path) = mount.host_path() else { return false };
-
-    let homes = nodes_with_data(service, store);
-    let nodes = store.nodes().filter(|node| may_run(service, node) || homes.contains(&node.id));
-    let contents = nodes.filter_map(|node| store.node_facts().nodes.get(&node.id));
-    let mut checked = contents.filter(|node| node.paths.contains_key(path)).peekable();
-    checked.peek().is_none() || checked.any(|node| !node.shared_paths.contains(path))
-}
-
-/// Returns the warnings about data that evicted tasks leave on their node.
-pub(super) fn eviction_risks(
-    service: &Service,
-    leaving: &EvictionImpact,
-    store: &Store,
-) -> Vec<Risk> {
-    if leaving.rescheduled() == 0 || service.mode.is_job() || service.is_disposable() {
-        return Vec::new();
-    }
-
-    let name = || service.name.to_string();
-    let mut risks = Vec::new();
-    if let Some(volume) = movable_volumes(service).next() {
-        risks.push(Risk::VolumeMayMove {
-            service: name(),
-            volume: volume.source.to_string(),
-            pin: None,
-            other_copies: Vec::new(),
-            is_movable: service.mode == Mode::Replicated(1),
-        });
-    }
-
-    if service.mounts.iter().any(|mount| may_stay_behind(mount, service, store)) {
-        risks.push(match empty_bind_mount(service, store) {
-            Some((path, nodes)) => Risk::BindMountEmpty { service: name(), path, nodes, pin: None },
-            None => Risk::BindMountsStay { services: vec![name()] },
-        });
-    }
-    risks
+/// Returns a warning if evicted tasks leave a local volume on their node.
+pub(super) fn eviction_risk(service: &Service) -> Option<Risk> {
+    let volume = movable_volumes(service).next()?;
+    Some(Risk::VolumeMayMove {
+        service: service.name.to_string(),
+        volume: volume.source.to_string(),
+        pin: None,
+        other_copies: Vec::new(),
+        is_movable: service.mode == Mode::Replicated(1),
+    })
 }
 
 /// Returns a warning if a new task may find an empty volume where its data used to be. `updated` is
@@ -222,7 +188,7 @@ fn only_node_with_copy<'n>(volume: &Mount, nodes: &[&'n Node], store: &Store) ->
 }
 
 /// Returns the constraint that tied `service` to one node, if `updated` may run on several nodes.
-fn lost_pin(
+pub(super) fn lost_pin(
     update: SpecUpdate<'_>,
     service: &Service,
     updated: &Service,
@@ -252,7 +218,7 @@ fn is_refilling_nodes(service: &Service, updated: &Service, nodes: usize, store:
 }
 
 /// Returns true if the service has been stopped or scaled to 0 before `update`.
-fn is_idle_after_running(update: SpecUpdate<'_>, service: &Service) -> bool {
+pub(super) fn is_idle_after_running(update: SpecUpdate<'_>, service: &Service) -> bool {
     let has_run = is_stopped_spec(&update.document.spec) || service.previous_replicas() > Some(0);
     has_run && update.replicas().0 == Some(0)
 }
@@ -271,84 +237,6 @@ fn missing_volume<'s>(
         let mut contents = nodes.iter().map(|node| store.node_facts().nodes.get(&node.id));
         contents.all(|node| node.is_some_and(|node| !node.volumes.contains(&volume.source)))
     })
-}
-
-/// Returns a warning if `update` may start a task on a node without its bind-mounted files.
-pub(super) fn updated_bind_mount_risk(
-    update: SpecUpdate<'_>,
-    service: &Service,
-    updated: &Service,
-    store: &Store,
-) -> Option<Risk> {
-    let risk = bind_mount_risk(updated, store)?;
-    let is_kept = |mount: &Mount| mount.host_path().is_some() && stays_mounted(mount, update);
-    let starts_task = update.replicas().1 != Some(0) && replaces_or_revives(update, service, store);
-    (starts_task && service.mounts.iter().any(is_kept)).then_some(risk)
-}
-
-/// Returns a warning if a replacement may start on a node without the bind-mounted files that its
-/// predecessor had to itself. `skep.overlap=allow` states that the storage is shared.
-pub(in crate::plan) fn bind_mount_risk(service: &Service, store: &Store) -> Option<Risk> {
-    let has_own_files =
-        service.exclusive_mounts().any(|mount| may_stay_behind(mount, service, store));
-    if !has_own_files
-        || service.mode.is_global()
-        || service.is_disposable()
-        || service.overlap() == Overlap::Allow
-    {
-        return None;
-    }
-
-    let homes = nodes_with_data(service, store);
-    let (candidate_homes, others): (Vec<&Node>, Vec<&Node>) = store
-        .nodes()
-        .filter(|node| may_run_image(service, node))
-        .partition(|node| homes.contains(&node.id));
-    // If the node with the files is unknown, a single candidate is assumed to be that node.
-    if others.len() <= usize::from(homes.is_empty()) {
-        return None;
-    }
-
-    let name = service.name.to_string();
-    let Some((path, nodes)) = empty_bind_mount(service, store) else {
-        return Some(Risk::BindMountsStay { services: vec![name] });
-    };
-    let pin = match candidate_homes.as_slice() {
-        [home] if !service.has_several_replicas() => Some(pin_constraint(home, store)),
-        _ => None,
-    };
-    Some(Risk::BindMountEmpty { service: name, path, nodes, pin })
-}
-
-/// Returns a host path in which `service` may have files of its own, and the nodes on which a new
-/// task would find that directory empty. A node without the directory can't start the task at all.
-fn empty_bind_mount(service: &Service, store: &Store) -> Option<(String, Vec<String>)> {
-    if service.mode.is_global() {
-        return None;
-    }
-    let facts = &store.node_facts().nodes;
-    let homes = nodes_with_data(service, store);
-
-    for path in service.exclusive_mounts().filter_map(Mount::host_path) {
-        // A script often reaches only the manager, so an unchecked node may well have files.
-        let may_have_files =
-            |home: &NodeId| facts.get(home).is_none_or(|contents| contents.may_have_files_in(path));
-        if !homes.iter().any(may_have_files) {
-            continue;
-        }
-
-        let is_empty_there = |node: &&Node| {
-            may_run(service, node)
-                && facts.get(&node.id).is_some_and(|contents| contents.is_empty_and_local(path))
-        };
-        let empty = store.nodes().filter(is_empty_there);
-        let mut nodes = Vec::from_iter(empty.map(|node| store.node_label(&node.id)));
-        nodes.sort_unstable();
-        if !nodes.is_empty() {
-            return Some((path.to_owned(), nodes));
-        }
-    }
-    None
 }
 
 /// Warns about each service that gets to share a local volume with a service that may run on
@@ -402,7 +290,11 @@ pub(super) fn stays_mounted(mount: &Mount, update: SpecUpdate<'_>) -> bool {
 
 /// Returns true if a new task will take the place of one that runs or used to run. Additional
 /// replicas do not count, because they have no data yet.
-fn replaces_or_revives(update: SpecUpdate<'_>, service: &Service, store: &Store) -> bool {
+pub(super) fn replaces_or_revives(
+    update: SpecUpdate<'_>,
+    service: &Service,
+    store: &Store,
+) -> bool {
     let (from, to) = update.replicas();
     if to == Some(0) {
         // This is the last chance to warn with the node's name, because Swarm deletes the tasks.
@@ -415,7 +307,7 @@ fn replaces_or_revives(update: SpecUpdate<'_>, service: &Service, store: &Store)
 }
 
 /// Returns the nodes that are known to have the service's current data.
-fn nodes_with_data(service: &Service, store: &Store) -> BTreeSet<NodeId> {
+pub(super) fn nodes_with_data(service: &Service, store: &Store) -> BTreeSet<NodeId> {
     locate_data(service, store).current().cloned().collect()
 }
 

@@ -209,8 +209,9 @@ impl MaintenancePlan {
             plan.require_typed_confirmation();
         }
         // Starting a replacement first avoids every risk except leaving bind-mounted files behind.
-        let is_about_files =
-            |risk: &Risk| matches!(risk, Risk::BindMountsStay { .. } | Risk::BindMountEmpty { .. });
+        let is_about_files = |risk: &Risk| {
+            matches!(risk, Risk::BindMountsStay { .. } | Risk::BindMountMayMove { .. })
+        };
         let for_all_tasks = predict_drain(node, |task: &Task| task.is_wanted(), store).risks;
         plan.risks = prediction.risks;
         plan.risks.retain(|risk| !is_about_files(risk));

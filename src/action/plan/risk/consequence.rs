@@ -27,7 +27,7 @@ impl Risk {
             }
 
             Self::VolumeMayMove { .. }
-            | Self::BindMountEmpty { .. }
+            | Self::BindMountMayMove { .. }
             | Self::EarlierCopyUsed { .. }
             | Self::VolumeGone { .. }
             | Self::VolumeUnmounted { .. }

@@ -17,6 +17,8 @@ pub struct Loss {
 pub enum Waiver {
     /// The label `skep.disposable=true`.
     Disposable,
+    /// A read-only mount, or the label `skep.disposable=true`.
+    ReadOnly,
     /// A reference of the form `${VAR:-}`.
     EmptyDefault,
     /// The variable itself, set to the value of its default.
@@ -27,6 +29,10 @@ impl Waiver {
     pub fn advice(self) -> &'static str {
         match self {
             Self::Disposable => "If the data can be lost, add the label skep.disposable=true.",
+            Self::ReadOnly => {
+                "If the service only reads the files, mount them read-only. If they can be lost, \
+                 add the label skep.disposable=true."
+            }
             Self::EmptyDefault => "If the value should be empty, write ${VAR:-} in the file.",
             Self::SetVariable => "If the default is intended, set the variable to it.",
         }
@@ -48,6 +54,9 @@ impl Risk {
         }
 
         let message = self.to_string();
+        if matches!(self, Self::BindMountMayMove { .. }) {
+            return Some(Loss { message, waiver: Some(Waiver::ReadOnly) });
+        }
         if self.consequence() == Some(Consequence::DataLoss) {
             return Some(Loss::of_data(message));
         }

@@ -111,9 +111,19 @@ impl Risk {
                     "{service} uses the local volume {volume} and starts empty if it moves.{hint}"
                 )
             }
-            Self::BindMountEmpty { service, path, nodes, pin } => format!(
+            Self::BindMountMayMove { service, path, empty_on, pin } if empty_on.is_empty() => {
+                let hint = match pin {
+                    Some(pin) => format!("Pin it with {pin}."),
+                    None => "Keep it on the node with its files.".to_owned(),
+                };
+                format!(
+                    "{service} may start without its files in {path} if it moves. {hint} For shared \
+                     storage, add the label skep.storage=shared."
+                )
+            }
+            Self::BindMountMayMove { service, path, empty_on, pin } => format!(
                 "{service} starts without its files if it moves, because {path} is empty on {}. {}",
-                list(nodes),
+                list(empty_on),
                 pin.as_ref()
                     .map_or("Copy the files first.".into(), |pin| format!("Pin it with {pin}."))
             ),
@@ -159,7 +169,7 @@ impl Risk {
                 format!("The volume {volume} is on {node}. A start pins {service} to that node.")
             }
             Self::StartPins { service, pin } => {
-                format!("{service} is pinned to the node with its local volume ({pin}).")
+                format!("{service} is pinned to the node with its data ({pin}).")
             }
             Self::CopiesOverlap { service, mount, cause } => {
                 let consequence = match mount {

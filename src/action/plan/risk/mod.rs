@@ -304,11 +304,12 @@ pub enum Risk {
     BindMountsStay {
         services: Vec<String>,
     },
-    /// A replacement task may start on `nodes`, where the bind-mounted directory `path` is empty.
-    BindMountEmpty {
+    /// A task may start on a node without the files that its predecessor had to itself in `path`.
+    BindMountMayMove {
         service: String,
         path: String,
-        nodes: Vec<String>,
+        /// The nodes on which the directory is known to be empty.
+        empty_on: Vec<String>,
         pin: Option<String>,
     },
     /// Running tasks keep their old ports. The orchestrator does not replace a task that differs
@@ -563,7 +564,7 @@ impl Risk {
             | Self::FaultInSpec { service, .. }
             | Self::ValueRejected { service, .. }
             | Self::BindSourceMissing { service, .. }
-            | Self::BindMountEmpty { service, .. }
+            | Self::BindMountMayMove { service, .. }
             | Self::ImageForOtherPlatform { service, .. }
             | Self::MemoryLimitTooLow { service, .. }
             | Self::PinRemoved { service, .. }

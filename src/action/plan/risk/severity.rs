@@ -23,7 +23,7 @@ impl Risk {
             | Self::SecondServer { .. }
             | Self::DownUntilStarted
             | Self::VolumeMayMove { .. }
-            | Self::BindMountEmpty { .. }
+            | Self::BindMountMayMove { .. }
             | Self::EarlierCopyUsed { .. }
             | Self::VolumeGone { .. }
             | Self::UpdateCausesOutage

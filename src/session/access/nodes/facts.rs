@@ -22,7 +22,7 @@ use super::{
 /// The time allowed for reading the nodes, and again for the registry lookups.
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// The time allowed for reading the nodes if a task may leave files behind. A node that responds too
-/// late can't show that its directory is empty, so this covers a slow login too.
+/// late can't show that its directory is shared, so this covers a slow login too.
 const DATA_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Runs `query`. Each image is looked up in its registry at most once, and only if a node lacks it,

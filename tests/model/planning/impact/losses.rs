@@ -6,14 +6,14 @@ use skep::{
     cluster::{Mode, NodeId},
 };
 
-use super::{Setup, bind, volume};
+use super::{Setup, volume};
 
 impl Setup {
     fn waivers(&self, plan: &Plan) -> Vec<Option<Waiver>> {
         plan.outline(&self.store()).losses.iter().map(|loss| loss.waiver).collect()
     }
 
-    fn has_loss(&self, change: &Change) -> bool {
+    pub(super) fn has_loss(&self, change: &Change) -> bool {
         !self.waivers(&self.plan(change)).is_empty()
     }
 }
@@ -99,38 +99,6 @@ fn ordinary_update_of_a_service_with_data_is_no_loss() {
     ] {
         assert!(!setup.has_loss(&Change::Force), "{name}");
     }
-}
-
-#[test]
-fn bind_mount_is_a_loss_only_if_another_node_has_it_empty() {
-    let mut setup =
-        Setup::new(1, &[bind("/srv/db")]).images("m1", Vec::new()).images("w1", Vec::new());
-    setup.facts.nodes.values_mut().for_each(|node| node.paths.extend([("/srv/db".into(), true)]));
-    assert!(!setup.has_loss(&Change::Force), "both nodes have files");
-
-    let mut empty_on = |node: &str| {
-        let contents = setup.facts.nodes.get_mut(&NodeId::from(node)).unwrap();
-        contents.empty_paths.insert("/srv/db".into());
-        setup.has_loss(&Change::Force)
-    };
-    assert!(empty_on("id-of-m1"));
-    assert!(!empty_on("id-of-w1"), "there are no files to leave behind");
-}
-
-#[test]
-fn empty_directory_on_the_manager_is_a_loss_if_the_worker_is_unreadable() {
-    let mut setup = Setup::new(1, &[bind("/srv/db")]).images("m1", Vec::new());
-    let manager = setup.facts.nodes.get_mut(&NodeId::from("id-of-m1")).unwrap();
-    manager.paths.insert("/srv/db".into(), true);
-    assert!(!setup.has_loss(&Change::Force), "the manager has files");
-
-    let manager = setup.facts.nodes.get_mut(&NodeId::from("id-of-m1")).unwrap();
-    manager.empty_paths.insert("/srv/db".into());
-    assert!(setup.has_loss(&Change::Force));
-
-    let manager = setup.facts.nodes.get_mut(&NodeId::from("id-of-m1")).unwrap();
-    manager.shared_paths.insert("/srv/db".into());
-    assert!(!setup.has_loss(&Change::Force), "the share is just as empty on the worker");
 }
 
 #[test]

@@ -16,7 +16,9 @@ use super::Operation;
 use crate::{
     plan::{
         effects::{
-            Prediction, SpecUpdate, Turnover, Uptime, predict_update, running_tasks,
+            Prediction, SpecUpdate, Turnover, Uptime,
+            bind_mounts::has_local_files,
+            predict_update, running_tasks,
             scaling::running,
             volumes::{allowed_nodes, movable_volumes, pin_constraint},
         },
@@ -80,7 +82,7 @@ impl Operation for Stop {
         }
         if let Some(service) = service_of(document, store)
             && document.replicas() == Some(1)
-            && movable_volumes(service).next().is_some()
+            && (movable_volumes(service).next().is_some() || has_local_files(service, store))
             && !service.is_disposable()
         {
             // The constraints can change while the service is stopped, so a pin is no record.

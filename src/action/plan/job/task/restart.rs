@@ -14,10 +14,7 @@ use super::{
     warning::{TaskRefusal, TaskWarning},
 };
 use crate::plan::{
-    effects::{
-        Prediction, Turnover,
-        volumes::{bind_mount_risk, pin_constraint},
-    },
+    effects::{Prediction, Turnover, bind_mounts::replacement_risk, volumes::pin_constraint},
     job::shell::TaskContainer,
     review::ConfirmMode,
     risk::Starts,
@@ -59,7 +56,7 @@ pub(super) fn plan(
         (policy.max_attempts > 0).then_some(TaskWarning::UsesAttempt(policy.max_attempts)),
     ];
     let risks =
-        assess(task, service, store).risks.into_iter().chain(bind_mount_risk(service, store));
+        assess(task, service, store).risks.into_iter().chain(replacement_risk(service, store));
     let risks = risks.map(TaskWarning::Replacement);
     Ok(TaskPlan {
         cluster,

@@ -24,8 +24,10 @@ use super::{
 };
 use crate::plan::{
     effects::{
-        Turnover, running_tasks,
-        volumes::{allowed_nodes, may_stay_behind, pin_constraint},
+        Turnover,
+        bind_mounts::may_stay_behind,
+        running_tasks,
+        volumes::{allowed_nodes, pin_constraint},
     },
     object::{
         DocumentError,
