@@ -285,6 +285,43 @@ fn suspend_restores_the_terminal_until_resumed() {
     quit_and_assert_shell_works(&mut tui);
 }
 
+/// A child that stops before its exec blocks the thread that is starting it. The shell then never
+/// gets the terminal back.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
+fn suspend_leaves_children_running() {
+    let mut tui = Tui::shell(100, 30);
+    tui.keys(&format!("(sleep 300 & exec {} --demo)\r", binary()));
+    tui.wait_for_text(LONG_TIMEOUT, "● live");
+    let skep = child_of(i32::try_from(tui.pid()).unwrap()).unwrap();
+    let child = child_of(skep).expect("skep should have inherited the child");
+
+    tui.keys("\x1a");
+    tui.wait_for_text(LONG_TIMEOUT, "Stopped");
+    let (state, _) = stat(child).unwrap();
+    send_signal(child, Signal::KILL);
+    assert_eq!(state, 'S');
+
+    tui.keys("fg\r");
+    tui.wait_for_text(LONG_TIMEOUT, "● live");
+    quit_and_assert_shell_works(&mut tui);
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
+fn suspend_also_stops_a_wrapper_script() {
+    let mut tui = Tui::shell(100, 30);
+    tui.keys(&format!("sh -c '{} --demo; true'\r", binary()));
+    tui.wait_for_text(LONG_TIMEOUT, "● live");
+
+    tui.keys("\x1a");
+    tui.wait_for_text(LONG_TIMEOUT, "Stopped");
+
+    tui.keys("fg\r");
+    tui.wait_for_text(LONG_TIMEOUT, "● live");
+    quit_and_assert_shell_works(&mut tui);
+}
+
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn background_process_waits_for_the_terminal_and_can_be_killed() {

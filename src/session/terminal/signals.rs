@@ -142,10 +142,30 @@ impl JobControl {
         }
     }
 
-    /// Suspends skep's process group and returns once it is back in the foreground.
+    /// Suspends skep and returns once it is back in the foreground.
+    ///
+    /// Children keep running if possible. If one stopped before its exec, the thread that is
+    /// starting it could not stop, and the shell would wait for skep forever.
     pub async fn stop(&mut self) -> io::Result<()> {
+        let pid = process::getpid();
+        let leads_group = ProcessIds::for_pid(pid).is_some_and(|own| own.group == pid.as_raw_pid());
+        if !leads_group {
+            // The shell waits for a wrapper, such as a script, so the wrapper must stop too.
+            return self.stop_group().await;
+        }
+
         // Use SIGSTOP because our handler has replaced the default action of SIGTSTP.
+        process::kill_process(pid, process::Signal::STOP)?;
+        self.wait_for_resume().await
+    }
+
+    /// Suspends skep's whole process group and returns once it is back in the foreground.
+    pub async fn stop_group(&mut self) -> io::Result<()> {
         process::kill_current_process_group(process::Signal::STOP)?;
+        self.wait_for_resume().await
+    }
+
+    async fn wait_for_resume(&mut self) -> io::Result<()> {
         self.resume.recv().await;
         foreground().await
     }

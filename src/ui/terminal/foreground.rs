@@ -109,7 +109,7 @@ pub(super) async fn wait_for_program<T>(
             // The shell regains the terminal only if skep is suspended along with the program.
             job = job_control.next() => {
                 if job == JobSignal::Stop && can_be_resumed() {
-                    job_control.stop().await?;
+                    job_control.stop_group().await?;
                 }
             }
             () = &mut background => {}
