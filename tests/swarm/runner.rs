@@ -43,7 +43,21 @@ pub fn run(filters: &[String]) -> ExitCode {
     assert!(jobs > 0, "SKEP_JOBS must be at least 1");
     println!("running {count} scenarios with SKEP_SEED={seed} SKEP_JOBS={jobs}");
 
-    let queue = Mutex::new(selected.into_iter());
+    let (exclusive, others) =
+        selected.into_iter().partition(|scenario| matches!(scenario.swarm, Swarm::Exclusive(_)));
+    let mut failed = run_concurrently(others, jobs);
+    failed.extend(run_concurrently(exclusive, 1));
+
+    let seconds = started_at.elapsed().as_secs();
+    failed.iter().for_each(|title| println!("FAILED  {title}"));
+    let passed = count - failed.len();
+    println!("{passed} scenarios passed, {} failed (seed {seed}, {seconds} s)", failed.len());
+    if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Runs `jobs` of the scenarios at a time, and returns the titles of those that fail.
+fn run_concurrently(scenarios: Vec<&'static Scenario>, jobs: usize) -> Vec<&'static str> {
+    let queue = Mutex::new(scenarios.into_iter());
     let failed = Mutex::new(Vec::new());
     let next = || queue.lock().unwrap().next();
     thread::scope(|scope| {
@@ -58,13 +72,7 @@ pub fn run(filters: &[String]) -> ExitCode {
             });
         }
     });
-
-    let failed = failed.into_inner().unwrap();
-    let seconds = started_at.elapsed().as_secs();
-    failed.iter().for_each(|title| println!("FAILED  {title}"));
-    let passed = count - failed.len();
-    println!("{passed} scenarios passed, {} failed (seed {seed}, {seconds} s)", failed.len());
-    if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    failed.into_inner().unwrap()
 }
 
 fn select(filters: &[String]) -> Vec<&'static Scenario> {
@@ -104,7 +112,7 @@ fn passes(scenario: &'static Scenario, shared: &mut Option<SharedSwarm>) -> bool
 fn attempt(scenario: &'static Scenario, shared: &mut Option<SharedSwarm>) -> Outcome {
     let run = || match scenario.swarm {
         Swarm::Shared(test) => run_on_shared_swarm(scenario.title, test, shared),
-        Swarm::Fresh(test) => run_on(&Lab::up(), test),
+        Swarm::Fresh(test) | Swarm::Exclusive(test) => run_on(&Lab::up(), test),
         Swarm::Custom(test) => {
             test();
             Outcome::Passed

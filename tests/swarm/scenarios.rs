@@ -22,6 +22,8 @@ pub enum Swarm {
     Shared(fn(&Lab)),
     /// A new Swarm that is discarded afterward, so the scenario may break nodes and managers.
     Fresh(fn(&Lab)),
+    /// A new Swarm for a scenario that needs the machine's CPUs, so no other runs beside it.
+    Exclusive(fn(&Lab)),
     /// The scenario starts a Swarm of another size itself.
     Custom(fn()),
 }
@@ -32,6 +34,10 @@ const fn shared(title: &'static str, test: fn(&Lab)) -> Scenario {
 
 const fn fresh(title: &'static str, test: fn(&Lab)) -> Scenario {
     Scenario { title, swarm: Swarm::Fresh(test) }
+}
+
+const fn exclusive(title: &'static str, test: fn(&Lab)) -> Scenario {
+    Scenario { title, swarm: Swarm::Exclusive(test) }
 }
 
 const fn custom(title: &'static str, test: fn()) -> Scenario {
@@ -342,7 +348,10 @@ pub const FULL_ONLY: &[Scenario] = &[
         "logs: no lines are lost or duplicated across updates and outages",
         logs::no_lines_lost_or_duplicated,
     ),
-    fresh("logs: handles 60 tasks at once, and one task at full speed", logs::handles_high_volume),
+    exclusive(
+        "logs: handles 60 tasks at once, and one task at full speed",
+        logs::handles_high_volume,
+    ),
     fresh(
         "maintenance: an unhealthy replacement is undone and the old task keeps running",
         maintenance::unhealthy_replacement_is_undone,
