@@ -22,7 +22,7 @@ pub enum Swarm {
     Shared(fn(&Lab)),
     /// A new Swarm that is discarded afterward, so the scenario may break nodes and managers.
     Fresh(fn(&Lab)),
-    /// A new Swarm for a scenario that needs the machine's CPUs, so no other runs beside it.
+    /// A new Swarm for a scenario that needs all CPUs. No other scenario runs at the same time.
     Exclusive(fn(&Lab)),
     /// The scenario starts a Swarm of another size itself.
     Custom(fn()),

@@ -269,7 +269,7 @@ impl NodeContents {
     }
 
     /// Returns true unless a check has found the host path missing or on shared storage.
-    pub fn may_have_local(&self, path: &str) -> bool {
+    pub fn may_have_local_copy(&self, path: &str) -> bool {
         self.paths.get(path) != Some(&false) && !self.shared_paths.contains(path)
     }
 

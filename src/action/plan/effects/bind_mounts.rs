@@ -143,7 +143,7 @@ impl<'a> Relocation<'a> {
         let may_swap = mount.is_per_slot() && has_choice;
         let is_elsewhere = |node: &&Node| may_swap || !self.homes.contains(&node.id);
         let may_be_local = |node: &&Node| {
-            self.contents(&node.id, path).is_none_or(|contents| contents.may_have_local(path))
+            self.contents(&node.id, path).is_none_or(|contents| contents.may_have_local_copy(path))
         };
         self.candidates.iter().copied().filter(is_elsewhere).filter(may_be_local).collect()
     }
