@@ -3,12 +3,13 @@
 use std::{
     io::{Read, Write},
     num::NonZero,
-    sync::{Arc, Mutex},
+    sync::{Arc, LazyLock, Mutex},
     thread::JoinHandle,
     time::{Duration, Instant},
 };
 
 use portable_pty::{Child, MasterPty, PtySize, native_pty_system};
+use regex::bytes::Regex;
 use rustix::fs::{Mode, OFlags};
 
 pub struct Tui {
@@ -40,6 +41,14 @@ fn complete_len(output: &[u8]) -> usize {
         Some(start) if Some(start) > find_last(UPDATE_END) => start,
         _ => output.len(),
     }
+}
+
+/// The emulator drops U+FFFD, which would shift the rest of its line. A terminal gives it one cell.
+static REPLACEMENT_CHARACTER: LazyLock<Regex> = LazyLock::new(|| Regex::new("\u{fffd}").unwrap());
+
+/// Returns true if an operation is waiting for a read, either in a popup or in its own prompt.
+fn is_waiting_for_a_read(screen: &str) -> bool {
+    screen.contains("…   Esc cancel") || screen.contains("│ loading…")
 }
 
 fn nonzero(n: u16) -> NonZero<u16> {
@@ -111,7 +120,7 @@ impl Tui {
                 // or the reverse.
                 let mut parser = thread_parser.lock().unwrap();
                 let mut raw = thread_raw.lock().unwrap();
-                parser.process(&complete);
+                parser.process(&REPLACEMENT_CHARACTER.replace_all(&complete, b"?"));
                 raw.extend_from_slice(&complete);
             }
         });
@@ -187,8 +196,8 @@ impl Tui {
             assert!(started_at.elapsed() < LONG_TIMEOUT, "still open:\n{}", self.screen());
             self.keys("y");
             self.allow_time_for(|screen| !screen.contains("y apply"));
-            // Esc would still cancel the change.
-            self.wait_until(LONG_TIMEOUT, "the plan is checked", |s| !s.contains("╭ Checking"));
+            // Until then, Esc would cancel the change, and the plan may open again.
+            self.wait_until(LONG_TIMEOUT, "the plan is checked", |s| !is_waiting_for_a_read(s));
         }
     }
 
