@@ -262,14 +262,13 @@ async fn screens_and_state_files_are_sanitized() {
             tui.wait_for_text(LONG_TIMEOUT, expected);
         };
         press("2", " Services ");
-        press("/shop_web\r", "›");
-        // An update adds lines to the page, so its end may be off screen.
+        // The story never updates this service, so its plan doesn't depend on the test's timing.
+        press("/shop_cache\r", "›");
         press("d", "Esc back");
         press("\x1b", " Services ");
         press("y", "TaskTemplate");
         press("\x1b", " Services ");
-        press("s5\r", "docker service scale");
-        // The prompt is the last line of the plan to be drawn.
+        press("s2\r", "docker service scale");
         press("", "y apply");
         press("y", " Actions ");
         press("\x1b", " Services ");
@@ -284,7 +283,7 @@ async fn screens_and_state_files_are_sanitized() {
         press("\x1b", " Nodes ");
         press("y", "Description");
         press("\x1b", " Nodes ");
-        press("i", "outside");
+        press("i", "standalone container");
         press("d", "Esc back");
         press("\x1b", "Containers on");
         press("y", "HostConfig");
