@@ -191,21 +191,32 @@ impl Engine {
         Ok(self.info().await?.swarm.cluster.id)
     }
 
-    /// Checks that the endpoint leads to a single Swarm, which a load balancer might not. The
-    /// requests are sent concurrently so that they use several connections.
+    /// Checks that the endpoint leads only to the Swarm with `probed_id`, which a load balancer
+    /// might not. The requests are sent concurrently so that they use several connections.
     ///
     /// # Errors
-    /// Returns an error if two different Swarms respond.
-    pub async fn ensure_single_swarm(&self) -> Result<()> {
+    /// Returns an error if two different Swarms respond, or if the Swarm has changed since the probe.
+    pub async fn ensure_single_swarm(&self, probed_id: &str) -> Result<()> {
         let responses =
             futures_util::future::join_all((0..SWARM_CHECK_REQUESTS).map(|_| self.swarm_id()))
                 .await;
         let mut ids = responses.into_iter().flatten().filter(|id| !id.is_empty());
         let Some(first) = ids.next() else { return Ok(()) };
-        let Some(second) = ids.find(|id| *id != first) else { return Ok(()) };
-        let short = |id: String| id.chars().take(12).collect();
+
         let endpoint = self.endpoint().to_string();
-        Err(EngineError::TwoSwarms { endpoint, first: short(first), second: short(second) })
+        if let Some(second) = ids.find(|id| *id != first) {
+            let short = |id: String| id.chars().take(12).collect();
+            return Err(EngineError::TwoSwarms {
+                endpoint,
+                first: short(first),
+                second: short(second),
+            });
+        }
+        if !probed_id.is_empty() && first != probed_id {
+            let reason = "this address now leads to a different Swarm".into();
+            return Err(EngineError::ConnectionLost { endpoint, reason });
+        }
+        Ok(())
     }
 
     pub(super) async fn info(&self) -> Result<WireInfo> {

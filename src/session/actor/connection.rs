@@ -28,7 +28,8 @@ impl Actor {
             if self.split_endpoint.as_deref()
                 == Some(&*winner.manager.engine.endpoint().to_string())
             {
-                if let Err(error) = winner.manager.engine.ensure_single_swarm().await {
+                let probed_id = &winner.manager.probe.info.id;
+                if let Err(error) = winner.manager.engine.ensure_single_swarm(probed_id).await {
                     self.managers.mark_failed(winner.manager.index, error.to_string());
                     return SessionEnd::Lost(error);
                 }

@@ -83,7 +83,7 @@ pub(super) async fn fill(
     let mut references = fetched.deliver(ListId(1), apply).await?;
     add_task_counts(&mut store, engine, needs, at).await?;
     if mixes_swarms(&store, &sample) {
-        engine.ensure_single_swarm().await?;
+        engine.ensure_single_swarm(&probe.info.id).await?;
     }
 
     if needs.objects {

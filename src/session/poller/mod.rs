@@ -32,7 +32,10 @@ mod requests;
 mod responses;
 pub(super) mod usage;
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use skep_cluster::{
     Delta, ListId, ListScope, NetworkId, Node, NodeId, Service, ServiceId, StatePart, Timestamp,
@@ -94,6 +97,8 @@ const ELECTION_SILENCE_THRESHOLD: Duration = Duration::from_secs(3);
 /// Polls one manager and forwards the changes to the UI.
 pub(crate) struct Poller {
     engine: Engine,
+    /// The ID that the probe returned. It is empty if the engine didn't report one.
+    swarm_id: Arc<str>,
     delta_sender: DeltaSender,
     /// The initial lists, buffered until they are sent to the UI.
     initial_deltas: Vec<Delta>,
@@ -168,6 +173,7 @@ impl Poller {
         let mut poller = Self {
             heartbeat: Heartbeat::new(engine.clone()),
             engine,
+            swarm_id: probe.info.id.clone(),
             delta_sender: DeltaSender { out, generation, skew: probe.skew },
             initial_deltas: vec![Delta::Cluster(probe.info.clone())],
             first_sweep_gate: None,
@@ -233,7 +239,7 @@ impl Poller {
                 let is_this_manager = |id: &NodeId| id.as_str() == manager;
                 if !manager.is_empty() && !poller.nodes.iter().any(is_this_manager) {
                     // The node list lacks this manager, so it may come from another Swarm.
-                    poller.engine.ensure_single_swarm().await?;
+                    poller.engine.ensure_single_swarm(&probe.info.id).await?;
                 }
                 let has_unreachable_manager = nodes.items.iter().any(Node::is_up_but_unreachable);
                 poller.initial_deltas.extend(node_deltas(nodes));

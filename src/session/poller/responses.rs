@@ -163,7 +163,7 @@ impl Poller {
             }
             Ok(Payload::Tasks(list, fetched)) => {
                 if !self.has_task_list && self.are_foreign_tasks(&fetched) {
-                    self.engine.ensure_single_swarm().await?;
+                    self.engine.ensure_single_swarm(&self.swarm_id).await?;
                 }
                 self.has_task_list = true;
                 if kind == RequestKind::Sweep {
@@ -251,7 +251,7 @@ impl Poller {
 
     /// Returns the error that drops this connection. Reconnecting then identifies the Swarm.
     async fn swarm_changed_error(&mut self) -> EngineError {
-        if let Err(error) = self.engine.ensure_single_swarm().await {
+        if let Err(error) = self.engine.ensure_single_swarm(&self.swarm_id).await {
             return error;
         }
         let endpoint = self.engine.endpoint().to_string();
