@@ -196,7 +196,7 @@ impl Tui {
             assert!(started_at.elapsed() < LONG_TIMEOUT, "still open:\n{}", self.screen());
             self.keys("y");
             self.allow_time_for(|screen| !screen.contains("y apply"));
-            // Until then, Esc would cancel the change, and the plan may open again.
+            // During the check, Esc would cancel the change, and the plan may open again.
             self.wait_until(LONG_TIMEOUT, "the plan is checked", |s| !is_waiting_for_a_read(s));
         }
     }
