@@ -12,7 +12,7 @@ use std::{
 use super::{
     lab::{Lab, open_tui},
     support::{binary, isolated, skep_command, state_home, wait},
-    tui::{LONG_TIMEOUT, SHORT_TIMEOUT},
+    tui::{LONG_TIMEOUT, SHORT_TIMEOUT, Tui},
 };
 
 /// A shell script that prints `n=0`, `n=1`, … at about 100 lines per second.
@@ -53,6 +53,14 @@ pub fn create_logging_service(
     args.extend(extra_args);
     args.extend(["lab/app:1.0", "sh", "-c", script]);
     lab.docker(1, &args);
+}
+
+/// Opens the log of a service that was created after skep started, and waits until skep has found
+/// its tasks. They are polled, and the budget delays that poll while the manager is slow.
+fn open_log_of_new_service(tui: &mut Tui, name: &str, tasks: u32) {
+    tui.select_service(name);
+    tui.keys("l");
+    tui.wait_for_text(LONG_TIMEOUT, &format!("Logs of {name} ({tasks} task"));
 }
 
 /// Asserts that each task's line numbers are consecutive in a log file saved by skep. Returns the
@@ -299,8 +307,7 @@ pub fn shows_failed_tasks_and_lost_nodes(lab: &Lab) {
         &["--constraint", "node.role==worker"],
     );
     lab.wait_for_replicas("spread", "4");
-    tui.select_service("spread");
-    tui.keys("l");
+    open_log_of_new_service(&mut tui, "spread", 4);
     tui.wait_for_text(SHORT_TIMEOUT, "n=");
     lab.crash(4);
     tui.wait_for_text(LONG_TIMEOUT, "cannot read spread.");
@@ -330,8 +337,7 @@ pub fn handles_edge_cases(lab: &Lab) {
     wait(LONG_TIMEOUT, "the whole log is written", || {
         lab.docker(1, &["service", "logs", "--tail", "1", "past"]).contains("n=2999")
     });
-    tui.select_service("past");
-    tui.keys("l");
+    open_log_of_new_service(&mut tui, "past", 1);
     tui.wait_for_text(SHORT_TIMEOUT, "n=2999");
     tui.keys("g");
     tui.wait_for_line(SHORT_TIMEOUT, &["›", "n=2500"]);
@@ -349,8 +355,7 @@ pub fn handles_edge_cases(lab: &Lab) {
     create_logging_service(lab, "evil", 1, malicious_script, &[]);
     lab.wait_for_replicas("evil", "1");
     let before = (tui.modes(), tui.raw().len());
-    tui.select_service("evil");
-    tui.keys("l");
+    open_log_of_new_service(&mut tui, "evil", 1);
     tui.wait_for_text(SHORT_TIMEOUT, "the end");
     tui.keys("WWgG");
     tui.wait_until_idle();
