@@ -76,6 +76,29 @@ fn rule_is_judged_by_the_syntax_that_the_proxy_uses() {
     }
 }
 
+/// An unset variable leaves the list empty. The wiring suite can't try that, because Traefik 3.7.1
+/// then stops applying changes.
+#[test]
+fn basic_auth_needs_users_or_a_file_of_them() {
+    const USERS: &str = "http.middlewares.login.basicauth.users";
+    const USERS_FILE: &str = "http.middlewares.login.basicauth.usersFile";
+    const REALM: &str = "http.middlewares.login.basicauth.realm";
+    for (options, effect) in [
+        (&[(USERS, "")][..], Some(Down)),
+        (&[(USERS, ""), (USERS_FILE, "")], Some(Down)),
+        (&[(REALM, "staff")], Some(Down)),
+        (&[(USERS, "admin"), (USERS_FILE, "/run/secrets/users")], Some(Down)),
+        (&[(USERS, "admin:hash,guest:hash")], None),
+        (&[(USERS_FILE, "/run/secrets/users")], None),
+        (&[(USERS, ""), (USERS_FILE, "/run/secrets/users")], None),
+    ] {
+        let labels = [options, &[("http.routers.web.middlewares", "login")]].concat();
+        let store = swarm(&[traefik("v3.7", &[SWARM]), web(&labels)]).store();
+        let expected = Vec::from_iter(effect.map(|effect| ("invalid-middleware", effect)));
+        assert_eq!(route_faults(&store), expected, "{options:?}");
+    }
+}
+
 #[test]
 fn variables_configure_only_a_proxy_without_flags() {
     let env = json!(["TRAEFIK_PROVIDERS_SWARM=true", "TRAEFIK_ENTRYPOINTS_WEB_ADDRESS=:80"]);

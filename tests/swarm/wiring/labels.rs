@@ -88,7 +88,15 @@ fn generate(rng: &mut Rng) -> Labels {
         0..2 => {}
         2..6 => add(&mut labels, rng.choice(MISTAKES).unwrap()),
         6 => drop(labels.remove(&key)),
-        7 => drop(labels.insert(key, rng.choice(["", "yes"]).unwrap().into())),
+        7 => {
+            let value = rng.choice(["", "yes"]).unwrap();
+            // Without users, Traefik 3.7.1 panics and stops applying changes, so it would give no
+            // verdict on any other set. A model test covers this label.
+            let freezes_traefik = key.ends_with("basicAuth.users") && value.is_empty();
+            if !freezes_traefik {
+                labels.insert(key, value.into());
+            }
+        }
         _ => {
             let value = labels.remove(&key).unwrap();
             labels.insert(misspell(&key, rng), value);

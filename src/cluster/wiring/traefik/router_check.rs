@@ -274,10 +274,11 @@ fn middleware_error(middleware: &Object) -> Option<MiddlewareError> {
             let ranges = middleware.list(&format!("{kind}.sourcerange"));
             ("sourceRange", !ranges.is_empty() && ranges.into_iter().all(rule::is_address_range))
         }
-        "basicauth" => (
-            "users",
-            middleware.list("basicauth.users").iter().all(|user| user.split(':').count() == 2),
-        ),
+        "basicauth" => {
+            let users = middleware.list("basicauth.users");
+            let has_users = !users.is_empty() || middleware.option("basicauth.usersfile").is_some();
+            ("users", has_users && users.iter().all(|user| user.split(':').count() == 2))
+        }
         "redirectscheme" => ("scheme", middleware.option("redirectscheme.scheme").is_some()),
         "addprefix" => ("prefix", middleware.option("addprefix.prefix").is_some()),
         _ => return None,
