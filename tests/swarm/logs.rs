@@ -297,7 +297,6 @@ pub fn shows_failed_tasks_and_lost_nodes(lab: &Lab) {
     tui.keys("\x1b");
     tui.keys("\x1b");
     tui.keys("2/\r");
-    lab.docker(1, &["service", "rm", "broken"]);
     // When a node goes down, its tasks are reported and logs from other nodes continue.
     create_logging_service(
         lab,
@@ -308,6 +307,8 @@ pub fn shows_failed_tasks_and_lost_nodes(lab: &Lab) {
     );
     lab.wait_for_replicas("spread", "4");
     open_log_of_new_service(&mut tui, "spread", 4);
+    // Removing the selected service any earlier would make skep ignore the key that opens the log.
+    lab.docker(1, &["service", "rm", "broken"]);
     tui.wait_for_text(SHORT_TIMEOUT, "n=");
     lab.crash(4);
     tui.wait_for_text(LONG_TIMEOUT, "cannot read spread.");
