@@ -100,6 +100,23 @@ fn basic_auth_needs_users_or_a_file_of_them() {
 }
 
 #[test]
+fn router_that_traefik_drops_conflicts_with_no_other() {
+    let faults = |labels: &[(&str, &str)]| {
+        let second_port = [("http.services.admin.loadbalancer.server.port", "9000")];
+        let blog = with_labels(site("blog_web", &["proxy"], "blog"), &second_port);
+        let blog = with_labels(blog, &[("http.routers.blog.service", "blog")]);
+        let blog = with_labels(blog, labels);
+        route_faults(&swarm(&[traefik_3(), web(&[]), blog]).store())
+    };
+    let rule = (RULE, "Host(`admin.test`)");
+    assert_eq!(faults(&[rule]), [("no-service-chosen", Down)]);
+    assert_eq!(
+        faults(&[rule, ("http.routers.web.service", "admin")]),
+        [("name-conflict", Down); 2]
+    );
+}
+
+#[test]
 fn variables_configure_only_a_proxy_without_flags() {
     let env = json!(["TRAEFIK_PROVIDERS_SWARM=true", "TRAEFIK_ENTRYPOINTS_WEB_ADDRESS=:80"]);
     for (flags, entry_point, count) in

@@ -173,6 +173,13 @@ impl Labels {
         self.objects.iter().filter(move |o| o.protocol == protocol && o.kind == kind)
     }
 
+    /// Returns true if `object` is a router that names no service, while there are several.
+    pub fn has_ambiguous_service(&self, object: &Object) -> bool {
+        object.kind == Kind::Router
+            && object.option("service").is_none()
+            && self.of_kind(object.protocol, Kind::Service).count() > 1
+    }
+
     pub fn has_routers(&self) -> bool {
         self.objects.iter().any(|object| object.kind == Kind::Router)
     }

@@ -106,7 +106,7 @@ impl<'a> RouterCheck<'_, 'a> {
         }
         let target = match (own, object.option("service")) {
             (None, Some(name)) => self.look_up(Kind::Service, name)?,
-            (None, None) if backend.labels.of_kind(object.protocol, Kind::Service).count() > 1 => {
+            (None, None) if backend.labels.has_ambiguous_service(object) => {
                 self.add(FaultKind::NoServiceChosen { router: object.name.clone() }, Effect::Down);
                 return None;
             }
@@ -224,11 +224,18 @@ impl<'a> RouterCheck<'_, 'a> {
 
     /// Returns the definitions of the same name in other services that certainly share a proxy.
     fn rivals(&self, (owner, object): Definition<'a>) -> Vec<Definition<'a>> {
+        // Traefik drops a router with an ambiguous service before it compares the definitions.
+        let is_dropped =
+            |(backend, object): Definition<'_>| backend.labels.has_ambiguous_service(object);
+        if is_dropped((owner, object)) {
+            return Vec::new();
+        }
         // The static files of several proxies may split the services between them.
         let is_known = self.configuration.has_one_proxy || self.proxy.1.is_configured_by_flags();
         let is_rival =
             |(other, _): &Definition<'_>| other.service.id != owner.service.id && other.is_certain;
-        self.definitions(object.kind, &object.name).filter(|d| is_known && is_rival(d)).collect()
+        let definitions = self.definitions(object.kind, &object.name);
+        definitions.filter(|d| is_known && is_rival(d) && !is_dropped(*d)).collect()
     }
 
     /// Reports an object that Traefik deletes because other services define it differently.
