@@ -307,11 +307,8 @@ pub fn shell_from_tui(lab: &Lab) {
     let modes = tui.modes();
     tui.keys("4");
     tui.keys("/\x15shells.node1\r");
-    tui.wait_until(SHORT_TIMEOUT, "the task is selected", |screen| {
-        screen
-            .lines()
-            .any(|line| line.contains('›') && line.contains("shells") && line.contains("node1"))
-    });
+    // The preview names the selected task.
+    tui.wait_for_text(SHORT_TIMEOUT, "Log of shells.node1");
     tui.keys("!");
     tui.wait_until(SHORT_TIMEOUT, "a prompt", |screen| screen.trim_end().ends_with('#'));
     assert!(!tui.in_alternate_screen(), "the shell should use the main screen");
