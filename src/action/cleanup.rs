@@ -1,7 +1,7 @@
 //! Applies the removals of an approved cleanup plan, and audits each one.
 
 use skep_cluster::{
-    AuditResult,
+    AuditResult, ServiceId,
     hosts::{StoredImage, StoredVolume},
 };
 use skep_engine::{Engine, EngineError};
@@ -27,6 +27,11 @@ impl CleanupExecutor {
 
     pub fn removals(&self) -> &[Removal] {
         &self.approved.plan().removals
+    }
+
+    /// Returns the services whose use of a volume the plan has shown.
+    pub fn known_users(&self) -> &[ServiceId] {
+        &self.approved.plan().known_users
     }
 
     /// Sends the removal at `index` to `engine`, which must be the engine of the removal's node.

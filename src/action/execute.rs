@@ -183,9 +183,15 @@ impl Executor {
                 }
             }
         };
+        record(self.record_outcome(step, &outcome), on_event);
+        on_event(step, StepEvent::Finished(outcome.clone()));
+        outcome
+    }
+
+    pub(super) fn record_outcome(&self, step: &Step, outcome: &Outcome) -> io::Result<()> {
         let has_versions =
             step.target.kind() != StackObject::Network.as_str() && !step.after.is_null();
-        let (result, detail) = match &outcome {
+        let (result, detail) = match outcome {
             Outcome::Applied { version, warnings } if warnings.is_empty() && has_versions => {
                 (AuditResult::Applied, format!("version {version}"))
             }
@@ -195,12 +201,10 @@ impl Executor {
             Outcome::Rejected(reason) => (AuditResult::Rejected, reason.clone()),
             Outcome::Unknown(reason) => (AuditResult::Unknown, reason.clone()),
         };
-        record(self.record(step, result, &detail), on_event);
-        on_event(step, StepEvent::Finished(outcome.clone()));
-        outcome
+        self.record(step, result, &detail)
     }
 
-    fn record(&self, step: &Step, result: AuditResult, detail: &str) -> io::Result<()> {
+    pub(super) fn record(&self, step: &Step, result: AuditResult, detail: &str) -> io::Result<()> {
         self.audit.record(&self.cluster, step, result, detail)
     }
 
@@ -250,6 +254,13 @@ impl Executor {
     }
 
     async fn apply_step(&self, step: &Step) -> Outcome {
+        match step.target.service() {
+            Some(id) if step.stops_first => Box::pin(self.stop_and_apply(id, step)).await,
+            _ => self.apply_write(step).await,
+        }
+    }
+
+    pub(super) async fn apply_write(&self, step: &Step) -> Outcome {
         // The engine doesn't check the version when it removes a service, so compare specs first.
         if step.change.is_removal() && step.target.node().is_none() && is_standalone_removal(step) {
             match self.find(step).await {

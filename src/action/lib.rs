@@ -35,5 +35,6 @@ pub mod follow;
 mod interrupted;
 pub mod plan;
 mod port_retry;
+mod slow_stop;
 pub mod spec;
 pub mod swarm;

@@ -15,7 +15,7 @@
 //! | `wiring` | The routes into the Swarm, and the dependencies between services |
 //! | `overlay` | Overlay networks as the engines see them |
 //! | `sites` | The responses, access logs and states of sites |
-//! | `volumes` | Where the data of local volumes is. Only `locate_data` decides that. |
+//! | `volumes` | Where data is. A mount resolves to a `Location`, and `locate_data` finds its node. |
 //! | `hosts` | What only a node can report: its containers, images, disk and outages |
 //! | `secret_detection` | What looks like a credential, by its name or by its value |
 //! | `logs` | Buffering lines, parsing them (`ParsedLine`) and matching them (`Selector`) |

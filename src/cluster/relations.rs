@@ -33,6 +33,8 @@ pub struct Relations {
     secrets: HashMap<SecretId, Vec<ServiceId>>,
     configs: HashMap<ConfigId, Vec<ServiceId>>,
     volumes: Vec<Volume>,
+    /// The services that mount a volume whose name is a template.
+    with_templated_volume: Vec<ServiceId>,
     ports: BTreeMap<(u32, Arc<str>), Vec<Publisher>>,
     images: Vec<ImageUse>,
     stacks: Vec<Stack>,
@@ -89,6 +91,9 @@ impl Relations {
                     volume.filesystem = mount.filesystem.clone();
                 }
                 add_user(&mut volume.services, id);
+                if mount.source.contains("{{") {
+                    add_user(&mut relations.with_templated_volume, id);
+                }
             }
             for port in service.ports.iter().filter(|port| port.published > 0) {
                 let mode = port.mode.clone();
@@ -135,6 +140,11 @@ impl Relations {
     pub fn volume(&self, name: &str) -> Option<&Volume> {
         let index = self.volumes.binary_search_by(|volume| (*volume.name).cmp(name)).ok()?;
         self.volumes.get(index)
+    }
+
+    /// Returns the services that mount a volume whose name is a template.
+    pub(crate) fn with_templated_volume(&self) -> &[ServiceId] {
+        &self.with_templated_volume
     }
 
     /// Returns each published port with its protocol and publishers, in ascending order.

@@ -11,7 +11,11 @@ use skep_action::plan::{
     },
 };
 use skep_base::text::{clean, name_list, parse_duration};
-use skep_cluster::{NodeId, Store, grant::ClusterNo};
+use skep_cluster::{
+    NodeId, Store,
+    grant::ClusterNo,
+    hosts::{NodeListings, StoredContainer, StoredVolume},
+};
 use skep_session::{
     Needs,
     access::{NodeEngines, read_containers, read_volumes},
@@ -147,7 +151,12 @@ async fn find_named(
     let containers =
         read_containers(engines, nodes.to_vec()).join_all().await.into_iter().collect();
     let volumes = volumes.join_all().await.into_iter().collect();
-    let candidates = Candidate::list(nodes, &volumes, &containers, session.store());
+    let store = session.store();
+    for name in &args.volumes {
+        check_volume(name, args.nodes.len() == 1, &volumes, &containers, store)
+            .context("nothing was removed")?;
+    }
+    let candidates = Candidate::list(nodes, &volumes, &containers, store);
 
     let mut marked: Vec<Candidate> = Vec::new();
     for (is_volume, name) in named {
@@ -174,6 +183,35 @@ async fn find_named(
         marked.push(candidate.clone());
     }
     Ok(marked)
+}
+
+/// Fails if it is unclear which copy of the volume `name` is meant, or if a prune keeps that copy.
+fn check_volume(
+    name: &str,
+    is_node_named: bool,
+    volumes: &NodeListings<StoredVolume>,
+    containers: &NodeListings<StoredContainer>,
+    store: &Store,
+) -> Result<()> {
+    let mut copies = Vec::new();
+    for (node, listing) in volumes {
+        match (listing, containers.get(node)) {
+            (Ok(volumes), Some(Ok(containers))) => {
+                let copy = volumes.iter().find(|volume| *volume.name == *name);
+                copies.extend(copy.map(|copy| Candidate::of_volume(node, copy, containers, store)));
+            }
+            _ if is_node_named => {}
+            _ => bail!(
+                "{} can't be read, and may have a volume {name} too. Choose a node with --node",
+                store.node_label(node)
+            ),
+        }
+    }
+
+    if copies.iter().all(Result::is_err) {
+        copies.into_iter().next().transpose()?;
+    }
+    Ok(())
 }
 
 /// Returns the plan as JSON, with the results if it was applied.

@@ -20,7 +20,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Image {
     pub id: String,
     /// The image's names, without digests. May be empty.
-    names: Vec<String>,
+    pub names: Vec<String>,
     /// The build time in seconds since the Unix epoch.
     created: i64,
 }
@@ -96,6 +96,15 @@ impl Engine {
         let text = |text: Option<String>| Arc::from(truncate_message(&text.unwrap_or_default()));
         let platform = Platform { os: text(image.os), arch: text(image.architecture) };
         Ok((platform, text(image.config.and_then(|config| config.user))))
+    }
+
+    /// Returns the `VOLUME`s of an image on this node.
+    ///
+    /// # Errors
+    /// Fails if the request fails or the node does not have the image.
+    pub async fn image_volumes(&self, image: &str) -> Result<Vec<Arc<str>>> {
+        let volumes = self.image_details(image).await?.config.and_then(|config| config.volumes);
+        Ok(volumes.into_iter().flatten().map(Arc::from).collect())
     }
 
     /// Inspects an image on this node.

@@ -94,6 +94,16 @@ impl Engine {
         self.read_services(path, |body| reader.read(body)).await
     }
 
+    /// Lists the tasks of one service.
+    pub async fn tasks_of(&self, service: &ServiceId) -> Result<Vec<Task>> {
+        let mut list = self.tasks(&ListScope::Services(vec![service.clone()])).await?;
+        let mut tasks = Vec::new();
+        while let Some(batch) = list.next().await? {
+            tasks.extend(batch);
+        }
+        Ok(tasks)
+    }
+
     /// Fetches only the services in `ids`, and fills in the rest from the reader's previous list.
     pub async fn services_by_id(
         &self,

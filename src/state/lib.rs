@@ -9,6 +9,7 @@ mod audit_entries;
 mod deployed_files;
 mod disk;
 mod format;
+mod image_volumes;
 mod log_file;
 mod own_file;
 mod sent_requests;
@@ -19,6 +20,7 @@ mod writer;
 
 pub use deployed_files::DeployedFiles;
 pub use disk::DISK;
+pub use image_volumes::{ImageVolumes, SeenImages};
 pub use log_file::LogFile;
 pub use own_file::append_lines;
 pub use sent_requests::SentRequest;

@@ -320,7 +320,7 @@ fn deduplicate(entries: Vec<Entry>) -> Vec<Entry> {
     entries.into_iter().filter(is_new).collect()
 }
 
-fn swarm_dir(timeline: &Path, swarm: &str) -> Option<PathBuf> {
+pub(super) fn swarm_dir(timeline: &Path, swarm: &str) -> Option<PathBuf> {
     // The ID comes from the engine, so guard against path traversal.
     let is_safe = !swarm.is_empty() && swarm.bytes().all(|b| b.is_ascii_alphanumeric());
     is_safe.then(|| timeline.join(swarm))

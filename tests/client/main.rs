@@ -16,6 +16,7 @@ mod cleanup;
 mod clusters;
 mod compose;
 mod crashes;
+mod data_model;
 mod disclosure;
 mod docker_cli;
 mod docker_flags;

@@ -44,7 +44,7 @@ fn objects() -> Cluster {
         read_only: false,
         driver: "".into(),
         filesystem: "".into(),
-        device: "".into(),
+        ..Default::default()
     });
     let mounts = service.mounts.clone();
     let id = service.id.clone();

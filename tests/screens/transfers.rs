@@ -18,7 +18,7 @@ fn driver_after(keys: &str) -> Driver {
         read_only: false,
         driver: "local".into(),
         filesystem: "".into(),
-        device: "".into(),
+        ..Default::default()
     }];
     let mut driver = Driver::new(&c, false);
     driver.keys(keys);

@@ -26,8 +26,24 @@ fn expect_stop(lab: &Lab, service: &str, command: impl FnOnce() -> String) -> St
     text
 }
 
+/// Writes a row to `/data` in each container of `service` on the manager.
+fn write_rows(lab: &Lab, service: &str) {
+    for container in containers_of(lab, service) {
+        lab.docker(1, &["exec", &container, "sh", "-c", "echo 1 >/data/row"]);
+    }
+}
+
+fn containers_of(lab: &Lab, service: &str) -> Vec<String> {
+    let ids = lab.docker(1, &["ps", "--quiet", "--filter", &format!("name={service}")]);
+    ids.lines().map(str::to_owned).collect()
+}
+
 pub fn yes_keeps_the_data_of_a_service(lab: &Lab) {
     lab.service("ledger", 1, &["--mount", "src=ledger,dst=/data", "--constraint", PIN]);
+    // An empty volume has nothing to lose.
+    expect(lab, 0, &format!("service update ledger --constraint-rm {PIN} --dry-run"));
+    write_rows(lab, "ledger");
+
     let stops = |line: &str| expect_stop(lab, "ledger", || expect(lab, 1, line));
     stops(&format!("service update ledger --constraint-rm {PIN}"));
     stops("service update ledger --update-order start-first --env-add A=1");
@@ -38,20 +54,60 @@ pub fn yes_keeps_the_data_of_a_service(lab: &Lab) {
     expect(lab, 0, &format!("service update ledger --constraint-rm {PIN} --fail-on never"));
     for line in ["service update ledger --force", "task restart ledger.1", "node drain node1"] {
         let text = stops(line);
-        assert!(text.contains("skep.disposable=true"), "{line}: {text}");
+        assert!(text.contains(PIN), "{line}: {text}");
     }
-    assert!(stops("service update ledger --force").contains(PIN));
     expect(lab, 0, &format!("service update ledger --constraint-add {PIN} --force"));
     expect(lab, 0, "service update ledger --mount-rm /data");
 
-    lab.service("scratch", 1, &["--mount", "type=volume,dst=/data", "--constraint", PIN]);
-    let container = lab.docker(1, &["ps", "--quiet", "--filter", "name=scratch"]);
-    lab.docker(1, &["exec", &container, "sh", "-c", "echo 1 >/data/row"]);
+    lab.service("scratch", 2, &["--mount", "type=volume,dst=/data", "--constraint", PIN]);
+    expect(lab, 0, "service update scratch --force --dry-run");
+    write_rows(lab, "scratch");
     expect_stop(lab, "scratch", || expect(lab, 1, "service update scratch --force"));
-    assert_eq!(lab.docker(1, &["exec", &container, "cat", "/data/row"]), "1");
-    expect(lab, 0, "service scale scratch=0");
+    expect(lab, 0, "service scale scratch=1");
+
+    // The advice is a command that copies the data, and flags that mount the copy.
+    let refusal = expect_stop(lab, "scratch", || expect(lab, 1, "service update scratch --force"));
+    let pasted = |start: &str| {
+        let line = refusal.lines().rfind(|line| line.contains(start)).unwrap();
+        line[line.find(start).unwrap()..].to_owned()
+    };
+    let archive = lab.path("scratch.tgz").display().to_string();
+    for command in pasted("skep volume backup").split(" | ") {
+        let words = shlex::split(command).unwrap();
+        let args = words[1..].iter().map(|word| if word == "-" { &*archive } else { word });
+        let (code, text) = lab.skep(1, &Vec::from_iter(args));
+        assert_eq!(code, 0, "{command}: {text}");
+    }
+    let flags = shlex::split(&pasted("--mount-add")).unwrap().join(" ");
+    expect(lab, 0, &format!("service update scratch {flags}"));
+    assert_eq!(
+        lab.docker(1, &["exec", &containers_of(lab, "scratch")[0], "cat", "/data/row"]),
+        "1"
+    );
 
     expect(lab, 0, "service rm ledger scratch");
+}
+
+pub fn slow_stop_never_overlaps_its_replacement(lab: &Lab) {
+    // Each container notes its start and its end. The first one takes longer than Swarm waits.
+    let script = "echo start$A >>/data/log; trap 'sleep ${A:-63}; echo stop >>/data/log; exit' TERM; \
+        while :; do sleep 1; done";
+    let create = format!(
+        "service create --detach --no-resolve-image --name slowdb --stop-grace-period 2m \
+         --mount src=slowdb,dst=/data --constraint {PIN} lab/app:1.0 sh -c"
+    );
+    lab.docker(1, &Vec::from_iter(create.split_whitespace().chain([script])));
+    lab.wait_for_replicas("slowdb", "1/1");
+
+    expect_stop(lab, "slowdb", || expect(lab, 1, "service update slowdb --env-add A=0 --detach"));
+    expect(lab, 0, "service update slowdb --env-add A=0");
+
+    let log = lab.docker(1, &["exec", &containers_of(lab, "slowdb")[0], "cat", "/data/log"]);
+    assert_eq!(log, "start\nstop\nstart0");
+    let previous = lab.inspect("slowdb", "{{json .PreviousSpec}}");
+    let is_original = previous.contains(r#""Replicas":1"#) && !previous.contains("A=0");
+    assert!(is_original && !previous.contains("skep."), "{previous}");
+    expect(lab, 0, "service rm slowdb");
 }
 
 pub fn yes_keeps_the_files_of_a_bind_mount(lab: &Lab) {

@@ -94,6 +94,10 @@ pub const REGULAR: &[Scenario] = &[
     ),
     shared("losses: --yes keeps the data of a service", losses::yes_keeps_the_data_of_a_service),
     shared(
+        "losses: a slow stop never overlaps its replacement",
+        losses::slow_stop_never_overlaps_its_replacement,
+    ),
+    shared(
         "losses: --yes keeps the files of a bind mount",
         losses::yes_keeps_the_files_of_a_bind_mount,
     ),

@@ -166,6 +166,7 @@ pub(super) fn step_of_running_canary(service: &Service) -> Option<Step> {
         command: String::new(),
         evictions: Vec::new(),
         is_migration: false,
+        stops_first: false,
         needed_by: Vec::new(),
         private_values: Default::default(),
     })

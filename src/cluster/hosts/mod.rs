@@ -1,6 +1,7 @@
 //! What only a node's own engine or host can report: its containers, images, disk and outages.
 
 mod attachments;
+mod data_facts;
 mod disk_usage;
 mod facts;
 mod machine;
@@ -10,6 +11,7 @@ mod storage;
 mod versions;
 
 pub use attachments::{AttachedContainer, NetworkInUse};
+pub use data_facts::{DataLookups, MountedVolume, PathFacts, PathKind, StoppingTask};
 pub use disk_usage::{
     CacheRecord, DiskScope, DiskUsage, LARGE_LOG_BYTES, LogOwner, LogUsage, NodeDiskUsage,
     ROTATION_FLAGS, sum_bytes,
@@ -19,9 +21,7 @@ pub use facts::{
 };
 pub use machine::{CpuTime, Disk, Inodes, Machine, Pressures};
 pub use outage::{Outage, OutageCause, OutageVerdict};
-pub use plan_facts::{
-    ContainerStorage, ImageNeed, MountedVolume, NodeContents, NodeFacts, NodeQuery, Pull,
-};
+pub use plan_facts::{ImageNeed, NodeContents, NodeFacts, NodeQuery, Pull};
 pub use storage::{
     ContainerManager, ImageInUse, NodeListings, StoredContainer, StoredImage, StoredVolume,
     is_image_id, reference_key,

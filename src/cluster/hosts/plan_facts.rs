@@ -8,10 +8,10 @@ use std::{
 
 use skep_base::text::name_list;
 
-use super::{StoredImage, reference_key};
+use super::{DataLookups, MountedVolume, PathFacts, StoppingTask, StoredImage, reference_key};
 use crate::{
     NodeId, Platform, Store, Task,
-    volumes::{NodeSurvey, SurveyQuery},
+    volumes::{NodeSurvey, SurveyQuery, VolumeCopy},
     wiring::{SocketCheck, SocketQuery},
 };
 
@@ -26,14 +26,16 @@ pub struct NodeQuery {
     pub images: BTreeMap<Arc<str>, ImageNeed>,
     /// The host paths that must exist on each node.
     pub paths: BTreeMap<NodeId, BTreeSet<Arc<str>>>,
-    /// The host paths with data, whose file system is looked up on all of `nodes`.
-    pub data_paths: BTreeSet<Arc<str>>,
+    /// The locations whose contents are read on each node.
+    pub data: BTreeMap<NodeId, DataLookups>,
+    /// The nodes on which a location counts as data only because skep could not look.
+    pub unknown_data: BTreeSet<NodeId>,
     /// The images whose platform and user are read on each node that has them.
     pub inspections: BTreeMap<NodeId, BTreeSet<Arc<str>>>,
     /// The IDs of the containers whose memory usage is read on each node.
     pub memory: BTreeMap<NodeId, BTreeSet<Arc<str>>>,
-    /// The IDs of the containers that stop. Their anonymous volumes are checked for files.
-    pub stopping: BTreeSet<Arc<str>>,
+    /// The tasks whose anonymous volumes are checked for files, by the ID of their container.
+    pub stopping: BTreeMap<Arc<str>, StoppingTask>,
     /// What a backup, a restore, a move or an image copy needs to know.
     pub survey: Option<SurveyQuery>,
     /// The surveyed nodes on which a transfer looks for extended attributes and ACLs.
@@ -46,6 +48,8 @@ pub struct NodeQuery {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ImageNeed {
     pub nodes: BTreeSet<NodeId>,
+    /// The nodes on which a task runs the image.
+    pub running_on: BTreeSet<NodeId>,
     /// The IDs of containers that were created from the image, whose name may be gone since.
     pub containers: BTreeSet<Arc<str>>,
 }
@@ -58,6 +62,10 @@ pub struct NodeFacts {
     pub nodes: BTreeMap<NodeId, NodeContents>,
     /// The registry's response for each image that some node lacks.
     pub pulls: BTreeMap<Arc<str>, Pull>,
+    /// The `VOLUME`s of the images of stopping tasks.
+    pub image_volumes: BTreeMap<Arc<str>, Vec<Arc<str>>>,
+    /// The anonymous volumes of stopping tasks, by the ID of their container.
+    pub anonymous_volumes: BTreeMap<Arc<str>, Vec<MountedVolume>>,
     /// Each surveyed node's response, or the reason why it could not be read.
     pub surveys: BTreeMap<NodeId, Result<NodeSurvey, String>>,
     pub sockets: Vec<SocketCheck>,
@@ -67,49 +75,18 @@ pub struct NodeFacts {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeContents {
     pub images: Vec<StoredImage>,
-    /// The names of the volumes.
-    pub volumes: BTreeSet<Arc<str>>,
-    /// The containers by ID, including stopped ones.
-    pub containers: HashMap<Arc<str>, ContainerStorage>,
-    /// Whether each requested host path exists. A path that could not be checked has no entry.
-    pub paths: BTreeMap<Arc<str>, bool>,
-    /// The requested paths that are on a network or cluster file system.
-    pub shared_paths: BTreeSet<Arc<str>>,
-    /// The requested paths that are directories without any files.
-    pub empty_paths: BTreeSet<Arc<str>>,
+    /// The volumes by name, without their users.
+    pub volumes: BTreeMap<Arc<str>, VolumeCopy>,
+    /// The image ID of each container, including stopped ones.
+    pub containers: HashMap<Arc<str>, Arc<str>>,
+    /// The requested host paths and volume directories. One that could not be checked has no entry.
+    pub paths: BTreeMap<Arc<str>, PathFacts>,
     /// The platform of each inspected image.
     pub image_platforms: BTreeMap<Arc<str>, Platform>,
     /// The `USER` of each inspected image. Empty means root.
     pub image_users: BTreeMap<Arc<str>, Arc<str>>,
     /// The bytes of memory that each requested container uses, without its inactive cache.
     pub memory: BTreeMap<Arc<str>, u64>,
-}
-
-/// The image and the volumes of one container.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ContainerStorage {
-    pub image_id: Arc<str>,
-    /// The writable volumes.
-    pub volumes: Vec<MountedVolume>,
-}
-
-/// A volume of a container.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MountedVolume {
-    /// The path in the container.
-    pub path: Arc<str>,
-    /// The volume's directory on the host, if it is an anonymous local volume.
-    pub anonymous_source: Option<Arc<str>>,
-    /// True if the volume is known to have no files.
-    pub is_empty: bool,
-}
-
-impl ContainerStorage {
-    /// Returns true if the volume at `path` is known to have no files.
-    pub fn is_volume_empty(&self, path: &str) -> bool {
-        let path = path.trim_end_matches('/');
-        self.volumes.iter().any(|volume| volume.is_empty && *volume.path == *path)
-    }
 }
 
 /// Whether a node can pull an image. The text is the reason.
@@ -128,6 +105,8 @@ impl NodeQuery {
     pub fn is_empty(&self) -> bool {
         self.required.is_empty()
             && self.nodes.is_empty()
+            && self.data.is_empty()
+            && self.stopping.is_empty()
             && self.survey.is_none()
             && self.sockets.is_empty()
     }
@@ -155,12 +134,18 @@ impl NodeQuery {
         self.required.extend(other.required);
         self.nodes.extend(other.nodes);
         self.sockets.extend(other.sockets);
-        self.data_paths.extend(other.data_paths);
+        self.unknown_data.extend(other.unknown_data);
         self.stopping.extend(other.stopping);
         self.attributes.extend(other.attributes);
         self.survey = self.survey.take().or(other.survey);
         for (node, paths) in other.paths {
             self.paths.entry(node).or_default().extend(paths);
+        }
+        for (node, lookups) in other.data {
+            let merged = self.data.entry(node).or_default();
+            merged.paths.extend(lookups.paths);
+            merged.volumes.extend(lookups.volumes);
+            merged.is_decisive |= lookups.is_decisive;
         }
         for (node, images) in other.inspections {
             self.inspections.entry(node).or_default().extend(images);
@@ -174,6 +159,7 @@ impl NodeQuery {
         for (image, need) in other.images {
             let merged = self.images.entry(image).or_default();
             merged.nodes.extend(need.nodes);
+            merged.running_on.extend(need.running_on);
             merged.containers.extend(need.containers);
             // Further nodes are never read, and would make a rebalance grow with nodes times services.
             if let Some(first_unread) = merged.nodes.iter().nth(Self::MAX_NODES).cloned() {
@@ -182,10 +168,9 @@ impl NodeQuery {
         }
     }
 
-    /// Names the lookups that have no result in the store, in one line.
+    /// Names the lookups that have no result in the store and could change the plan, in one line.
     pub fn describe_gaps(&self, store: &Store) -> Option<String> {
         let facts = store.node_facts();
-        let unread = self.nodes.iter().filter(|node| !facts.nodes.contains_key(*node));
         let unchecked = self.paths.iter().filter(|(node, paths)| {
             let checked = facts.nodes.get(*node).map(|contents| &contents.paths);
             !checked.is_some_and(|checked| paths.iter().all(|path| checked.contains_key(path)))
@@ -197,7 +182,9 @@ impl NodeQuery {
             let names = name_list(hosts.iter().map(String::as_str));
             (!hosts.is_empty()).then(|| format!("{subject} on {names}"))
         };
-        let mut gaps = Vec::from_iter(describe("images and volumes", unread.collect()));
+        let mut gaps = Vec::from_iter(describe("the data", self.unknown_data.iter().collect()));
+        gaps.extend(describe("anonymous volumes", self.nodes_with_unknown_volumes(facts)));
+        gaps.extend(describe("the image", self.nodes_that_may_lack_an_image(store)));
         gaps.extend(describe("bind sources", unchecked.map(|(node, _)| node).collect()));
         let has_gnu_tar = |node: &NodeId| matches!(facts.surveys.get(node), Some(Ok(survey)) if survey.has_gnu_tar);
         let without_tar = self.attributes.iter().filter(|node| !has_gnu_tar(node));
@@ -222,6 +209,27 @@ impl NodeQuery {
         }
         (!gaps.is_empty()).then(|| format!("Not checked: {}.", gaps.join(", and ")))
     }
+
+    /// Returns the nodes of the stopping tasks whose images may declare a `VOLUME`.
+    fn nodes_with_unknown_volumes(&self, facts: &NodeFacts) -> Vec<&NodeId> {
+        let tasks = self.stopping.values();
+        let unknown = tasks.filter(|task| !facts.image_volumes.contains_key(&task.image));
+        unknown.map(|task| &task.node).collect()
+    }
+
+    /// Returns the unread nodes that need an image which may exist in no registry.
+    fn nodes_that_may_lack_an_image(&self, store: &Store) -> Vec<&NodeId> {
+        let facts = store.node_facts();
+        let mut nodes = Vec::new();
+        for (image, need) in &self.images {
+            if image.contains('@') || facts.pulls.get(image) == Some(&Pull::Possible) {
+                continue;
+            }
+            let unread = need.nodes.iter().filter(|node| !facts.nodes.contains_key(*node));
+            nodes.extend(unread.filter(|node| !need.running_on.contains(*node)));
+        }
+        nodes
+    }
 }
 
 impl NodeFacts {
@@ -243,8 +251,8 @@ impl NodeFacts {
             || self.nodes.values().any(|node| node.image(image).is_some())
     }
 
-    /// Returns the container of `task`, if its node was read and still has it.
-    pub fn container_of(&self, task: &Task) -> Option<&ContainerStorage> {
+    /// Returns the image ID of the container of `task`, if its node was read and still has it.
+    pub fn image_id_of(&self, task: &Task) -> Option<&Arc<str>> {
         self.nodes.get(task.node.as_ref()?)?.containers.get(task.container.as_ref()?)
     }
 
@@ -253,7 +261,7 @@ impl NodeFacts {
         let mut copies = Vec::new();
         for node in self.nodes.values() {
             let containers = need.containers.iter().filter_map(|id| node.containers.get(id));
-            copies.extend(containers.filter_map(|container| node.image(&container.image_id)));
+            copies.extend(containers.filter_map(|image_id| node.image(image_id)));
             copies.extend(node.image(image));
         }
         !image.contains('@')
@@ -263,16 +271,6 @@ impl NodeFacts {
 }
 
 impl NodeContents {
-    /// Returns true unless a check has found the host path missing or empty.
-    pub fn may_have_files_in(&self, path: &str) -> bool {
-        self.paths.get(path) != Some(&false) && !self.empty_paths.contains(path)
-    }
-
-    /// Returns true unless a check has found the host path missing or on shared storage.
-    pub fn may_have_local_copy(&self, path: &str) -> bool {
-        self.paths.get(path) != Some(&false) && !self.shared_paths.contains(path)
-    }
-
     /// Returns the image that the engine resolves `reference` to. The reference may be an ID.
     pub fn image(&self, reference: &str) -> Option<&StoredImage> {
         let key = reference_key(reference);

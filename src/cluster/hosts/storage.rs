@@ -125,12 +125,23 @@ pub struct StoredVolume {
     pub driver: Arc<str>,
     /// The file system type that the local driver mounts, or empty for a plain directory.
     pub filesystem: Arc<str>,
+    /// The share or the host path behind the volume, or empty if the volume has its own files.
+    pub device: Arc<str>,
+    /// The creation time. Before Engine 23, it changes with the volume's top-level files.
+    pub created: Option<Timestamp>,
     /// The size in bytes, if it has been measured.
     pub size: Option<u64>,
     /// The number of containers on the node that mount the volume, including stopped ones.
     pub containers: usize,
     /// The IDs of those containers that belong to tasks and have no process.
     pub exited_tasks: Vec<String>,
+}
+
+impl StoredVolume {
+    /// Returns true if the volume only points to a share or a host path, which keeps the files.
+    pub fn is_only_a_reference(&self) -> bool {
+        &*self.driver == "local" && !self.device.is_empty() && &*self.filesystem != "tmpfs"
+    }
 }
 
 /// A container, as far as its node's disk is concerned. All of its strings are untrusted.

@@ -217,7 +217,7 @@ impl RestartPolicy {
 }
 
 /// A mount in a task's container.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mount {
     /// The mount type, such as `bind`, `volume` or `tmpfs`.
     pub kind: Arc<str>,
@@ -233,6 +233,10 @@ pub struct Mount {
     pub filesystem: Arc<str>,
     /// The device or the share that the driver mounts. See [`crate::volumes::Storage::device`].
     pub device: Arc<str>,
+    /// The directory of the volume that is mounted. Empty for its root.
+    pub subpath: Arc<str>,
+    /// True if the engine creates the source of a bind mount where it is missing.
+    pub creates_source: bool,
 }
 
 impl Mount {

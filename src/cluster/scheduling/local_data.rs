@@ -1,8 +1,10 @@
 //! Determines which of a service's mounts hold data, and which tasks may have written to them.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
-use crate::{Mode, Mount, Node, Service, Store, Task, TaskState, scheduling::Constraint};
+use crate::{
+    Mode, Mount, Node, Service, Store, Task, TaskState, scheduling::Constraint, spec::clean_path,
+};
 
 /// A failed task that ran longer than this is assumed to have written data.
 const MIN_TIME_TO_WRITE: Duration = Duration::from_secs(10);
@@ -10,13 +12,64 @@ const MIN_TIME_TO_WRITE: Duration = Duration::from_secs(10);
 const MAX_PERIODIC_RUN: Duration = Duration::from_secs(3_600);
 
 /// The label that states whether two copies of a service may run at the same time.
-const OVERLAP_LABEL: &str = "skep.overlap";
+pub const OVERLAP_LABEL: &str = "skep.overlap";
 /// The label that marks a service whose data can be lost.
-const DISPOSABLE_LABEL: &str = "skep.disposable";
+pub const DISPOSABLE_LABEL: &str = "skep.disposable";
 /// The label that states whether all nodes share the host paths of a service.
-const STORAGE_LABEL: &str = "skep.storage";
-/// Host paths that hold no application data, and that services often mount without `:ro`.
-const SYSTEM_PATHS: [&str; 5] = ["/dev", "/proc", "/sys", "/etc/localtime", "/etc/timezone"];
+pub const STORAGE_LABEL: &str = "skep.storage";
+/// The label that lists the paths in a service's containers whose data can be lost.
+pub const DISCARD_LABEL: &str = "skep.discard";
+/// The host directories that hold no application data at any depth. Services often mount them
+/// without `:ro`.
+const SYSTEM_TREES: [&str; 24] = [
+    "/bin",
+    "/boot",
+    "/dev",
+    "/etc/ca-certificates",
+    "/etc/pki",
+    "/etc/ssl/certs",
+    "/lib",
+    "/lib64",
+    "/proc",
+    "/run",
+    "/sbin",
+    "/sys",
+    "/usr/bin",
+    "/usr/lib",
+    "/usr/libexec",
+    "/usr/local/bin",
+    "/usr/local/share/ca-certificates",
+    "/usr/sbin",
+    "/usr/share/ca-certificates",
+    "/usr/share/zoneinfo",
+    "/usr/src/kernels",
+    "/var/lib/docker/containers",
+    "/var/log/journal",
+    "/var/run",
+];
+/// The host paths that belong to the system, although an application may have data below them.
+const SYSTEM_PATHS: [&str; 18] = [
+    "/",
+    "/etc",
+    "/etc/group",
+    "/etc/hostname",
+    "/etc/hosts",
+    "/etc/localtime",
+    "/etc/machine-id",
+    "/etc/os-release",
+    "/etc/passwd",
+    "/etc/resolv.conf",
+    "/etc/ssl",
+    "/etc/timezone",
+    "/tmp",
+    "/usr",
+    "/usr/src",
+    "/var/lib/docker",
+    "/var/lib/docker/volumes",
+    "/var/log",
+];
+/// The directories in [`SYSTEM_TREES`] below which desktop systems mount disks.
+const DISK_TREES: [&str; 2] = ["/run/media", "/run/desktop/mnt"];
 
 /// Whether two copies of a service may run at the same time, according to its label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,16 +81,23 @@ pub enum Overlap {
     Unspecified,
 }
 
+/// Returns true if the host path `path` is a socket, or belongs to the operating system.
+fn is_system_path(path: &str) -> bool {
+    let path = clean_path(path);
+    let is_below = |tree: &&str| Path::new(&path).starts_with(tree);
+
+    path.ends_with(".sock")
+        || path.ends_with(".socket")
+        || SYSTEM_PATHS.contains(&path.as_str())
+        || SYSTEM_TREES.iter().any(is_below) && !DISK_TREES.iter().any(is_below)
+}
+
 impl Mount {
     /// Returns true if tasks can store data in the mount. They can't if it is read-only, a socket,
     /// a system path or in memory.
     pub fn holds_data(&self) -> bool {
-        let source = std::path::Path::new(&*self.source);
         let is_storage = match &*self.kind {
-            "bind" => {
-                source.extension().is_none_or(|suffix| suffix != "sock" && suffix != "socket")
-                    && !SYSTEM_PATHS.iter().any(|path| source.starts_with(path))
-            }
+            "bind" => !is_system_path(&self.source),
             "volume" | "cluster" => &*self.filesystem != "tmpfs",
             _ => false,
         };
@@ -63,7 +123,13 @@ impl Mount {
 
     /// Returns true if a template gives each replica its own source.
     pub fn is_per_slot(&self) -> bool {
-        self.source.contains(".Task.Slot")
+        !self.is_per_task() && [&self.source, &self.device].iter().any(|s| s.contains(".Task.Slot"))
+    }
+
+    /// Returns true if each task gets storage of its own, which its replacement doesn't get.
+    pub fn is_per_task(&self) -> bool {
+        self.is_anonymous_volume()
+            || [".Task.ID", ".Task.Name"].iter().any(|field| self.source.contains(field))
     }
 }
 
@@ -94,6 +160,12 @@ impl Service {
         self.label(DISPOSABLE_LABEL) == Some("true")
     }
 
+    /// Returns true if a label states that the data at `path` in the containers can be lost.
+    pub fn discards(&self, path: &str) -> bool {
+        let mut listed = self.label(DISCARD_LABEL).into_iter().flat_map(|paths| paths.split(','));
+        self.is_disposable() || listed.any(|other| clean_path(other.trim()) == clean_path(path))
+    }
+
     /// Returns true if a label states that every node has the same files in the service's host paths.
     pub fn has_shared_storage(&self) -> bool {
         self.label(STORAGE_LABEL) == Some("shared") || self.overlap() == Overlap::Allow
@@ -103,14 +175,15 @@ impl Service {
     /// Replicas that already share a mount are built for that.
     pub fn exclusive_mounts(&self) -> impl Iterator<Item = &Mount> {
         self.mounts.iter().filter(|mount| {
-            let is_per_task = mount.is_anonymous_volume()
-                || [".Task.ID", ".Task.Name"].iter().any(|field| mount.source.contains(field));
             let has_one_user = match self.mode {
                 Mode::Replicated(replicas) => replicas == 1 || mount.is_per_slot(),
                 Mode::Global => mount.is_local_volume() || mount.host_path().is_some(),
                 Mode::ReplicatedJob { .. } | Mode::GlobalJob | Mode::Other(_) => false,
             };
-            mount.holds_data() && has_one_user && !is_per_task
+            mount.holds_data()
+                && has_one_user
+                && !mount.is_per_task()
+                && !self.discards(&mount.target)
         })
     }
 }

@@ -20,7 +20,9 @@ pub use capacity::{CapacityLimit, OldTasks, PlacementCapacity, placement_capacit
 pub use constraint::Constraint;
 pub use drain::{EvictionImpact, running_elsewhere, simulate_eviction, violates_constraints};
 pub(super) use local_data::volume_users;
-pub use local_data::{Overlap, pin_constraint};
+pub use local_data::{
+    DISCARD_LABEL, DISPOSABLE_LABEL, OVERLAP_LABEL, Overlap, STORAGE_LABEL, pin_constraint,
+};
 pub use paused_nodes::{awaits_activation, is_skipped_by_updates, nodes_awaiting_activation};
 pub use placement::{
     conflicts_with_port, constraint_key_and_value, holds_host_ports, host_bindings, host_ports,

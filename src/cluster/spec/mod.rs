@@ -15,6 +15,7 @@ mod health_hosts;
 mod identity;
 mod normalize;
 mod path;
+mod placeholders;
 mod stopped;
 mod table;
 mod temporary;
@@ -39,11 +40,12 @@ pub use self::{
     },
     normalize::{align_notation, normalize_spec, same_element, same_field, same_spec},
     path::{child_path, clean_path, field_names, items, plain_text, select, select_mut},
+    placeholders::Placeholders,
     stopped::{
-        PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, TEMPORARY_PIN_LABEL,
-        TRANSFER_LABEL, TRANSFER_OWNER_LABEL, TRANSFER_STAYS_STOPPED_LABEL, TRANSFER_TARGET_LABEL,
-        UNKNOWN_NODE, is_stopped_spec, remove_start_pin, remove_temporary_pin,
-        remove_transfer_labels, start_pin, undo_stop,
+        PIN_LABEL, STOPPED_CONSTRAINT, STOPPED_FOR_UPDATE_LABEL, STOPPED_LABEL, STOPPED_NODE_LABEL,
+        TEMPORARY_PIN_LABEL, TRANSFER_LABEL, TRANSFER_OWNER_LABEL, TRANSFER_STAYS_STOPPED_LABEL,
+        TRANSFER_TARGET_LABEL, UNKNOWN_NODE, is_stopped_for_update, is_stopped_spec,
+        remove_start_pin, remove_temporary_pin, remove_transfer_labels, start_pin, undo_stop,
     },
     temporary::without_temporary_changes,
     units::{ParseQuantityError, Quantity, Unit},

@@ -17,6 +17,8 @@ pub const STOPPED_LABEL: &str = "skep.stopped";
 pub const STOPPED_CONSTRAINT: &str = "node.id==skep.stopped";
 /// The service label that holds the ID of the node with a stopped service's local data.
 pub const STOPPED_NODE_LABEL: &str = "skep.stopped.node";
+/// The service label that marks a stop which precedes an update. Any later update ends that stop.
+pub const STOPPED_FOR_UPDATE_LABEL: &str = "skep.stopped.for-update";
 /// The value of [`STOPPED_NODE_LABEL`] if the stop could not tell which node has the data.
 pub const UNKNOWN_NODE: &str = "unknown";
 /// The service label that holds the constraint that a start added.
@@ -40,6 +42,11 @@ pub fn is_stopped_spec(spec: &Value) -> bool {
         || constraints.iter().any(|constraint| constraint == STOPPED_CONSTRAINT)
 }
 
+/// Returns true if an update has stopped the service, and has not finished.
+pub fn is_stopped_for_update(spec: &Value) -> bool {
+    is_stopped_spec(spec) && !spec["Labels"][STOPPED_FOR_UPDATE_LABEL].is_null()
+}
+
 /// Returns the replica count that a stopped replicated service starts with.
 fn replicas_before_stop(spec: &Value) -> Option<u64> {
     let count = spec["Labels"][STOPPED_LABEL].as_str()?.parse().ok()?;
@@ -52,7 +59,7 @@ pub fn undo_stop(spec: &mut Value) {
     {
         *replicas = count.into();
     }
-    remove_labels(spec, &[STOPPED_LABEL, STOPPED_NODE_LABEL]);
+    remove_labels(spec, &[STOPPED_LABEL, STOPPED_NODE_LABEL, STOPPED_FOR_UPDATE_LABEL]);
     remove_transfer_labels(spec);
     remove_constraint(spec, STOPPED_CONSTRAINT);
 }

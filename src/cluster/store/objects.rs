@@ -284,6 +284,19 @@ impl Store {
         nodes
     }
 
+    /// Returns the services whose specs resolve to the volume `name`, sorted by name.
+    pub fn services_with_volume(&self, name: &str) -> Vec<&Service> {
+        let relations = self.relations();
+        let by_name = relations.volume(name).into_iter().flat_map(|volume| &volume.services);
+        let ids = by_name.chain(relations.with_templated_volume());
+
+        let mut services = Vec::from_iter(ids.filter_map(|id| self.service(id)));
+        services.retain(|service| service.volume(name, self).is_some());
+        services.shared_sort_by(|a, b| a.name.cmp(&b.name));
+        services.dedup_by(|a, b| a.id == b.id);
+        services
+    }
+
     /// Like [`Self::nodes_with_volume`], for a name that no service may mount.
     pub fn nodes_that_mounted(&self, volume: &str) -> Vec<&NodeId> {
         let volume = self.relations().volume(volume);

@@ -5,63 +5,15 @@ use std::{collections::BTreeSet, fmt, time::Duration};
 use serde_json::Value;
 use skep_base::{sort::SharedSort, text::format_bytes};
 
-use super::{Staleness, Stray, VolumeCopy};
+use super::{Staleness, Storage, Stray, VolumeCopy};
 use crate::{
     Mode, Mount, Node, NodeId, Service, Store, Task, TaskState, Timestamp,
-    object::is_node_local_filesystem,
     scheduling::unmet_constraint,
     spec::{STOPPED_CONSTRAINT, STOPPED_LABEL, STOPPED_NODE_LABEL, items},
 };
 
 /// Swarm creates the replacement of a task within this time after the task's last change.
 const REPLACEMENT_DELAY: Duration = Duration::from_secs(2);
-
-/// Identifies the storage behind a mount.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Storage {
-    /// A local volume with this name. Each node has a copy of its own.
-    Local(String),
-    /// A host path or a device. No spec shows whether the nodes share it.
-    Path(String),
-    /// Storage that all nodes reach, identified by its server and path or by its driver and name.
-    Share(String),
-}
-
-impl Storage {
-    /// Identifies a volume. `device` is the result of [`Self::device`].
-    pub fn of_volume(name: &str, driver: &str, filesystem: &str, device: &str) -> Self {
-        let is_local_driver = matches!(driver, "" | "local");
-        match (is_local_driver && is_node_local_filesystem(filesystem), device) {
-            _ if filesystem == "tmpfs" => Self::Local(name.to_owned()),
-            (true, "") => Self::Local(name.to_owned()),
-            (true, _) => Self::Path(device.to_owned()),
-            (false, "") => Self::Share(format!("{driver}:{name}")),
-            (false, _) => Self::Share(device.to_owned()),
-        }
-    }
-
-    /// Normalizes the driver options `device` and `o`. NFS names its server in either of them.
-    pub fn device(device: &str, options: &str) -> String {
-        let server = options.split(',').find_map(|option| option.strip_prefix("addr="));
-        let server = server.filter(|_| device.starts_with(':')).unwrap_or_default();
-        let trimmed = device.trim_end_matches('/');
-        format!("{server}{}", if trimmed.is_empty() { device } else { trimmed })
-    }
-}
-
-impl Mount {
-    /// Returns the storage of a named volume or a bind mount.
-    pub fn storage(&self) -> Option<Storage> {
-        let Self { source, driver, filesystem, device, .. } = self;
-        match &*self.kind {
-            _ if source.is_empty() || &**filesystem == "tmpfs" => None,
-            "bind" => Some(Storage::Path(Storage::device(source, ""))),
-            "volume" => Some(Storage::of_volume(source, driver, filesystem, device)),
-            "cluster" => Some(Storage::Share(source.to_string())),
-            _ => None,
-        }
-    }
-}
 
 /// Where a service has the data in its local volumes and host paths.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,6 +61,7 @@ pub fn locate_data(service: &Service, store: &Store) -> DataLocation {
     // now exclude that node, someone may have copied the data elsewhere.
     let previous = service.previous.as_deref().and_then(|spec| serde_json::from_str(spec).ok());
     let last = recorded_node(service, previous.as_ref()).or_else(|| last_task_node(service, store));
+    let last = last.map(|id| store.current_id_of_host(&id, service));
     if let Some(id) = last.as_ref().filter(|id| allowed.contains(*id) || store.node(id).is_none()) {
         return DataLocation::Current(BTreeSet::from([id.clone()]));
     }
@@ -241,11 +194,6 @@ impl Service {
             _ => matches!(self.mode, Mode::Replicated(2..)),
         }
     }
-
-    /// Returns the service's mount of the named volume `name`.
-    pub fn volume(&self, name: &str) -> Option<&Mount> {
-        self.mounts.iter().find(|mount| mount.is_named_volume() && &*mount.source == name)
-    }
 }
 
 /// The services that mount a volume by its name, each with the location of its data.
@@ -257,7 +205,7 @@ pub struct VolumeUse<'s> {
 
 impl<'s> VolumeUse<'s> {
     pub fn new(name: &'s str, store: &'s Store) -> Self {
-        let services = store.services().filter(|service| service.volume(name).is_some());
+        let services = store.services_with_volume(name).into_iter();
         let services = services.map(|service| (service, locate_data(service, store))).collect();
         Self { name, store, services }
     }
@@ -269,7 +217,8 @@ impl<'s> VolumeUse<'s> {
     /// Identifies the storage that the volume has on `node`. An existing volume keeps its options,
     /// whatever the specs say.
     pub fn storage_on(&self, node: &NodeId) -> Storage {
-        let in_specs = || self.services.iter().find_map(|(s, _)| s.volume(self.name)?.storage());
+        let in_specs =
+            || self.services.iter().find_map(|(s, _)| s.volume(self.name, self.store)?.storage());
         let storage = self.copy_on(node).map_or_else(in_specs, |copy| copy.storage.clone());
         storage.unwrap_or_else(|| Storage::Local(self.name.to_owned()))
     }
@@ -321,7 +270,8 @@ impl<'s> VolumeUse<'s> {
     pub fn is_left_behind(&self, node: &NodeId) -> bool {
         let is_recorded = |id: &NodeId| self.store.stale_copy(self.name, id).is_some();
         let has_left = |(service, location): &(&Service, DataLocation)| {
-            let stays = service.volume(self.name).map(|mount| self.store.stays(service, mount));
+            let stays =
+                service.volume(self.name, self.store).map(|mount| self.store.stays(service, mount));
             let has_run_here = started_tasks(service, self.store).any(|task| is_on(task, node))
                 || stays.iter().flatten().any(|stay| stay.node == *node);
             !service.is_disposable()
@@ -438,7 +388,7 @@ impl SplitVolume<'_> {
     /// Returns a node on which all of the services can run without leaving data behind.
     pub fn meeting_node<'s>(&self, store: &'s Store) -> Option<&'s Node> {
         let contents = store.node_facts().nodes.iter();
-        let holders = contents.filter(|(_, node)| node.volumes.contains(self.name));
+        let holders = contents.filter(|(_, node)| node.volumes.contains_key(self.name));
         let homes = if self.nodes.is_empty() {
             holders.map(|(id, _)| id.clone()).collect()
         } else {

@@ -71,7 +71,8 @@ impl Lineage {
         let (device, shared) = match &copy.storage {
             Some(Storage::Share(device)) => (Some(device.clone()), true),
             Some(Storage::Path(path)) => {
-                (Some(path.clone()), contents.is_some_and(|c| c.shared_paths.contains(&**path)))
+                let facts = contents.and_then(|contents| contents.paths.get(&**path));
+                (Some(path.clone()), facts.is_some_and(|facts| facts.is_shared))
             }
             Some(Storage::Local(_)) | None => (None, false),
         };

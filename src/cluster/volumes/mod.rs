@@ -3,12 +3,14 @@
 mod data_location;
 mod files;
 mod lineage;
+mod location;
+mod rejoin;
 pub(super) mod stays;
 mod stray;
 mod transfer;
 
 pub use data_location::{
-    Copies, CopyState, CopySummary, DataLocation, SplitVolume, Storage, VolumeUse, last_task_node,
+    Copies, CopyState, CopySummary, DataLocation, SplitVolume, VolumeUse, last_task_node,
     locate_data, split_volumes, started_tasks,
 };
 pub use files::{
@@ -16,8 +18,10 @@ pub use files::{
     MAX_LISTED_FILES, MAX_PREVIEW_BYTES, VolumeContent, VolumeFile,
 };
 pub use lineage::{Lineage, Source};
+pub use location::{Contents, Location, Storage};
 pub use stays::{STRAY_WARNING_PERIOD, Stay};
 pub use stray::{Repin, Stray, idle_copies, listed_lineage, older_idle_copy};
 pub use transfer::{
-    EngineSetup, ImageBuild, NodeSurvey, StaleCopy, Staleness, SurveyQuery, VolumeCopy, VolumeUser,
+    EngineSetup, ImageBuild, NodeSurvey, Provider, StaleCopy, Staleness, SurveyQuery, VolumeCopy,
+    VolumeUser,
 };

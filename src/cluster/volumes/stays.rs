@@ -48,7 +48,7 @@ impl Service {
                 && !mount.read_only
                 && matches!(self.mode, Mode::Replicated(_))
                 && !self.has_several_replicas()
-                && !self.is_disposable()
+                && !self.discards(&mount.target)
         })
     }
 }
@@ -68,6 +68,9 @@ impl Store {
             stays.retain(|stored| *stored != stay);
             stays.extend(may_have_written.then_some(stay));
         }
+        for stay in &mut stays {
+            stay.node = self.current_id_of_host(&stay.node, service);
+        }
         stays.shared_sort_by_key(|stay| stay.since);
         stays.dedup_by(|later, earlier| later.node == earlier.node);
         if stays.len() > MAX_STAYS {
@@ -78,12 +81,16 @@ impl Store {
 
     /// Returns the nodes on which any service is known to have used the local volume `name`.
     pub fn nodes_that_used(&self, name: &str) -> BTreeSet<NodeId> {
-        let mounts = self.services().filter_map(|service| Some((service, service.volume(name)?)));
+        let mounts =
+            self.services().filter_map(|service| Some((service, service.volume(name, self)?)));
         let local = mounts.filter(|(s, mount)| mount.is_local_volume() && !s.mode.is_global());
         let mut nodes = BTreeSet::new();
         for (service, mount) in local {
             nodes.extend(self.stays(service, mount).into_iter().map(|stay| stay.node));
-            nodes.extend(started_tasks(service, self).filter_map(|task| task.node.clone()));
+            nodes
+                .extend(started_tasks(service, self).filter_map(|task| {
+                    Some(self.current_id_of_host(task.node.as_ref()?, service))
+                }));
         }
         nodes
     }

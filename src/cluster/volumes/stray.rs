@@ -146,7 +146,11 @@ pub fn older_idle_copy(name: &str, node: &NodeId, store: &Store) -> Option<[Sour
     Some([current, others.find(|other| other.created.is_some_and(|at| at < created))?])
 }
 
-fn listed_copy<'s>(name: &str, node: &NodeId, store: &'s Store) -> Option<&'s VolumeCopy> {
+pub(super) fn listed_copy<'s>(
+    name: &str,
+    node: &NodeId,
+    store: &'s Store,
+) -> Option<&'s VolumeCopy> {
     store.volumes.listings.get(node)?.1.iter().find(|copy| copy.name == name)
 }
 

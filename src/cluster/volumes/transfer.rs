@@ -9,7 +9,10 @@ use super::Storage;
 use crate::{
     Config, NodeId, Service, ServiceId, Store, Timestamp,
     scheduling::unmet_constraint,
-    spec::{STOPPED_CONSTRAINT, TRANSFER_LABEL, TRANSFER_TARGET_LABEL, is_stopped_spec, items},
+    spec::{
+        STOPPED_CONSTRAINT, TRANSFER_LABEL, TRANSFER_TARGET_LABEL, clean_path, is_stopped_spec,
+        items,
+    },
 };
 
 /// The label that marks a config as the record of a stale copy. Its value is the [`Staleness`].
@@ -57,6 +60,7 @@ pub struct VolumeCopy {
     pub is_plain: bool,
     /// The storage behind a volume that is not plain.
     pub storage: Option<Storage>,
+    pub provider: Provider,
     /// The volume's directory on its node.
     pub mountpoint: Option<String>,
     pub labels: BTreeMap<String, String>,
@@ -66,6 +70,30 @@ pub struct VolumeCopy {
     pub size: Option<u64>,
     /// The containers that mount the volume, including stopped ones.
     pub users: Vec<VolumeUser>,
+}
+
+/// What provides a volume.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Provider {
+    /// The engine's `local` driver, with or without options.
+    #[default]
+    Engine,
+    /// A plugin. Mounting the volume may detach its disk from a running task.
+    Plugin,
+    /// A CSI plugin. A container that mounts the name gets a new local volume instead.
+    Cluster,
+}
+
+impl VolumeCopy {
+    /// Returns the path of `subpath` on the node, unless the volume is stored elsewhere.
+    pub fn host_path(&self, subpath: &str) -> Option<String> {
+        let root = match &self.storage {
+            None | Some(Storage::Local(_)) => self.mountpoint.as_deref()?,
+            Some(Storage::Path(path)) => path,
+            Some(Storage::Share(_)) => return None,
+        };
+        Some(clean_path(&format!("{root}{subpath}")))
+    }
 }
 
 /// A container that mounts a volume.
@@ -100,7 +128,9 @@ impl ImageBuild {
 
 impl NodeSurvey {
     pub fn volume(&self, name: &str) -> Option<&VolumeCopy> {
-        self.volumes.iter().find(|volume| volume.name == name)
+        // A manager also lists a local volume that has the name of a cluster volume.
+        let named = self.volumes.iter().filter(|volume| volume.name == name);
+        named.max_by_key(|volume| volume.provider == Provider::Cluster)
     }
 }
 

@@ -39,6 +39,22 @@ impl std::error::Error for CodedError {
     }
 }
 
+/// An error whose `lines` are printed below its one-line `heading`.
+#[derive(Debug, thiserror::Error)]
+#[error("{heading}")]
+pub struct ErrorWithDetails {
+    pub heading: String,
+    pub lines: Vec<String>,
+}
+
+/// Returns the lines that belong below the message of `error`.
+pub fn details_of(error: &anyhow::Error) -> &[String] {
+    match error.downcast_ref::<CodedError>() {
+        Some(coded) => details_of(&coded.error),
+        None => error.downcast_ref::<ErrorWithDetails>().map_or(&[], |error| &error.lines),
+    }
+}
+
 /// Attaches an exit code to the error of a result.
 pub trait WithExitCode<T> {
     /// Makes skep exit with `code` if this is an error. Replaces any code that was set earlier.

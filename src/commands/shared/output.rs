@@ -102,9 +102,13 @@ pub fn flush_stdout() -> io::Result<()> {
 
 /// Prints each notice to stderr on its own line, prefixed with `skep:`.
 pub fn print_notices(notices: &[String]) {
+    print_lines("skep: ", notices);
+}
+
+fn print_lines(prefix: &str, notices: &[String]) {
     let disclosure = disclosure::for_stream(&io::stderr());
     for notice in notices {
-        let _ = writeln!(io::stderr(), "skep: {}", clean(&disclosure.apply(notice)));
+        let _ = writeln!(io::stderr(), "{prefix}{}", clean(&disclosure.apply(notice)));
     }
 }
 
@@ -115,12 +119,13 @@ pub fn show_progress(text: &str) {
     }
 }
 
-/// Prints an error and its causes to stderr on one line, and returns the error's exit code.
+/// Prints an error and its causes to stderr, and returns the error's exit code.
 pub fn print_error(error: &anyhow::Error) -> u8 {
     if let Some(skep_session::terminal::Interrupted(code)) = error.downcast_ref() {
         return *code;
     }
     print_notices(&[format!("{error:#}")]);
+    print_lines("", super::error::details_of(error));
     exit_code_of(error)
 }
 

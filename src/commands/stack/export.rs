@@ -12,6 +12,7 @@ use skep_action::{
     deploy_recorder::DeployOptions,
     plan::{Rotation, StackPlan},
 };
+use skep_base::text::name_list;
 use skep_cluster::grant::ClusterNo;
 use skep_session::{Needs, StackRequest, direct::DirectSession, read_stack, terminal::ExitSignals};
 
@@ -68,6 +69,10 @@ pub(super) async fn run(cx: &CommandContext<'_>, name: &str, dir: Option<&Path>)
         }
         Err(error) => vec![format!("not verified: {error:#}")],
     });
+    if !export.misplaced_data.is_empty() {
+        let services = name_list(export.misplaced_data.iter().map(String::as_str));
+        bail!("the export is incomplete: {services} would start without its data");
+    }
     Ok(0)
 }
 

@@ -9,6 +9,7 @@ use std::{
 };
 
 use skep_base::text::shell_quote;
+use skep_cluster::hosts::{PathFacts, PathKind};
 
 use super::host_metrics::engine_pid;
 use crate::{Engine, connect::Endpoint};
@@ -17,13 +18,10 @@ use crate::{Engine, connect::Endpoint};
 const MAX_PATHS: usize = 64;
 /// Longer paths are not checked.
 const MAX_PATH_BYTES: usize = 1_024;
-/// Defines `check INDEX PATH`. Unlike `test -e`, `ls` tells a missing path from an unreadable one.
-const DEFINE_CHECK: &str = "echo; check() { case $(LC_ALL=C ls -dL \"$2\" 2>&1 >/dev/null) in \
-    '') echo \"@present $1 $(readlink -f \"$2\")\"; \
-    [ \"$(find -H \"$2\" ! -type d -print -quit 2>&1)\" ] || echo \"@empty $1\";; \
-    *': No such file or directory') echo \"@missing $1\";; esac; }";
+/// Defines `check INDEX PATH`, which prints `@KIND INDEX CHECKSUM REAL_PATH`.
+const DEFINE_CHECK: &str = include_str!("host_paths.sh");
 /// Prints the host's mounts, without those that each container adds.
-const LIST_MOUNTS: &str = "; grep -Ev ' - (overlay|nsfs) ' /proc/self/mountinfo; true";
+const LIST_MOUNTS: &str = "grep -Ev ' - (overlay|nsfs) ' /proc/self/mountinfo; true";
 /// The network and cluster file systems. Any other type may still be replicated by other means.
 const SHARED_FILESYSTEMS: [&str; 12] = [
     "nfs",
@@ -41,14 +39,7 @@ const SHARED_FILESYSTEMS: [&str; 12] = [
 ];
 
 /// What a host shows about some paths.
-#[derive(Debug, Default)]
-pub struct HostPaths {
-    pub exists: BTreeMap<Arc<str>, bool>,
-    /// The paths on a network or cluster file system.
-    pub shared: BTreeSet<Arc<str>>,
-    /// The directories that contain nothing but directories.
-    pub empty: BTreeSet<Arc<str>>,
-}
+pub type HostPaths = BTreeMap<Arc<str>, PathFacts>;
 
 impl Engine {
     /// Checks the absolute `paths` on this node. A path has no entry if its state is unknown, as it
@@ -91,27 +82,30 @@ async fn shares_mounts(socket: &Path) -> bool {
 fn command(paths: &[&Arc<str>]) -> String {
     let mut command = DEFINE_CHECK.to_owned();
     for (index, path) in paths.iter().enumerate() {
-        let _ = write!(command, "; check {index} {}", shell_quote(path));
+        let _ = write!(command, "check {index} {}; ", shell_quote(path));
     }
     command + LIST_MOUNTS
 }
 
 fn parse(output: &str, paths: &[&Arc<str>]) -> HostPaths {
-    let mut found = HostPaths::default();
-    for mut fields in output.lines().map(|line| line.splitn(3, ' ')) {
-        let Some(state @ ("@present" | "@missing" | "@empty")) = fields.next() else { continue };
-        let index = fields.next().and_then(|index| index.parse::<usize>().ok());
-        let Some(path) = index.and_then(|index| paths.get(index)) else { continue };
-        if state == "@empty" {
-            found.empty.insert(Arc::clone(path));
-            continue;
-        }
-        found.exists.insert(Arc::clone(path), state == "@present");
-        if fields.next().is_some_and(|real| is_shared(Path::new(real), output)) {
-            found.shared.insert(Arc::clone(path));
-        }
-    }
-    found
+    let parse_line = |line: &str| {
+        let mut fields = line.splitn(4, ' ');
+        let kind = match fields.next()? {
+            "@missing" => PathKind::Missing,
+            "@empty" => PathKind::Empty,
+            "@directory" => PathKind::Directory,
+            "@file" => PathKind::File,
+            _ => return None,
+        };
+        let path = paths.get(fields.next()?.parse::<usize>().ok()?)?;
+        let mut next_text = || fields.next().filter(|text| !text.is_empty()).map(Arc::<str>::from);
+        let checksum = next_text();
+        let real_path = next_text();
+
+        let is_shared = real_path.as_deref().is_some_and(|real| is_shared(Path::new(real), output));
+        Some((Arc::clone(path), PathFacts { kind, checksum, real_path, is_shared }))
+    };
+    output.lines().filter_map(parse_line).collect()
 }
 
 /// Returns true if `mountinfo` shows a shared file system at `path`, which has no symbolic links.
@@ -131,31 +125,54 @@ fn is_shared(path: &Path, mountinfo: &str) -> bool {
 mod tests {
     use super::*;
 
+    /// Runs the check on this machine.
+    fn check(paths: &[&Arc<str>]) -> HostPaths {
+        let output = std::process::Command::new("sh").args(["-c", &command(paths)]).output();
+        parse(&String::from_utf8(output.unwrap().stdout).unwrap(), paths)
+    }
+
     #[test]
     fn path_is_shared_only_if_its_innermost_mount_is() {
-        let output = "@present 0 /mnt/a b/db\n@present 1 /mnt/a b/local/db\n@present 2 /mnt/a bc\n\
+        let output = "@file 0  /mnt/a b/db\n@file 1  /mnt/a b/local/db\n@file 2  /mnt/a bc\n\
             1 0 8:1 / / rw - ext4 /dev/sda rw\n\
             2 1 0:2 / /mnt/a\\040b rw - autofs systemd rw\n\
             3 2 0:3 / /mnt/a\\040b rw shared:1 - nfs4 nas:/ rw\n\
             4 3 8:2 / /mnt/a\\040b/local rw - xfs /dev/sdb rw";
         let paths = ["/link", "/nested", "/sibling"].map(Arc::<str>::from);
-        assert_eq!(parse(output, &paths.each_ref()).shared, BTreeSet::from(["/link".into()]));
+        let found = parse(output, &paths.each_ref());
+        assert_eq!(paths.map(|path| found[&path].is_shared), [true, false, false]);
     }
 
     #[test]
     fn directory_is_empty_only_if_no_file_is_below_it() {
+        use PathKind::{Directory, Empty, File, Missing};
+
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| Arc::<str>::from(format!("{}/{name}", dir.path().display()));
         std::fs::create_dir_all(&*path("empty/mount-point")).unwrap();
+        std::os::unix::net::UnixListener::bind(&*path("empty/s")).unwrap();
         std::fs::create_dir_all(&*path("full/base")).unwrap();
         std::fs::write(&*path("full/base/rows"), "").unwrap();
         std::os::unix::fs::symlink("empty", &*path("link")).unwrap();
 
-        let paths = ["empty", "link", "full", "full/base/rows", "missing"].map(path);
-        let paths = paths.each_ref();
-        let output = std::process::Command::new("sh").args(["-c", &command(&paths)]).output();
-        let found = parse(&String::from_utf8(output.unwrap().stdout).unwrap(), &paths);
-        assert_eq!(found.empty, BTreeSet::from([path("empty"), path("link")]));
+        let paths = ["empty", "link", "empty/s", "full", "full/base/rows", "missing"].map(path);
+        let found = check(&paths.each_ref());
+        let kinds = paths.each_ref().map(|path| found[path].kind);
+        assert_eq!(kinds, [Empty, Empty, Empty, Directory, File, Missing]);
+        assert_eq!(found[&path("link")].real_path, found[&path("empty")].real_path);
+    }
+
+    #[test]
+    fn files_have_the_same_checksum_only_with_the_same_content() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = [("a", "x: 1"), ("b", "x: 1"), ("c", "x: 2")].map(|(name, content)| {
+            std::fs::write(dir.path().join(name), content).unwrap();
+            Arc::<str>::from(format!("{}/{name}", dir.path().display()))
+        });
+        let found = check(&paths.each_ref());
+        let [first, copy, other] = paths.map(|path| found[&path].checksum.clone().unwrap());
+        assert_eq!(first, copy);
+        assert_ne!(first, other);
     }
 
     #[test]
@@ -168,9 +185,10 @@ mod tests {
         std::fs::write(&*present, "").unwrap();
         // A permission would not stop root, so use a link that can't be followed.
         std::os::unix::fs::symlink("loop", &*path("loop")).unwrap();
+
         let paths = [&present, &missing, &unreadable];
-        let output = std::process::Command::new("sh").args(["-c", &command(&paths)]).output();
-        let found = parse(&String::from_utf8(output.unwrap().stdout).unwrap(), &paths);
-        assert_eq!(found.exists, BTreeMap::from([(present, true), (missing, false)]));
+        let found = check(&paths);
+        let kinds = paths.map(|path| found.get(path).map(|facts| facts.kind));
+        assert_eq!(kinds, [Some(PathKind::File), Some(PathKind::Missing), None]);
     }
 }

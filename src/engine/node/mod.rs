@@ -19,6 +19,7 @@ mod stats;
 mod storage;
 mod transfer;
 mod vitals;
+mod volume_contents;
 mod volume_files;
 
 use std::{sync::Arc, time::Duration};

@@ -7,7 +7,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use bollard::{
     Docker,
-    models::{ContainerSummary, ImageSummary, MountPoint},
+    models::{ContainerSummary, ImageSummary},
     query_parameters::{
         ListContainersOptions, ListImagesOptions, ListVolumesOptions, RemoveVolumeOptions,
     },
@@ -16,9 +16,9 @@ use skep_base::text::truncate_message;
 use skep_cluster::{
     Timestamp,
     hosts::{
-        ContainerManager, ContainerStorage, ImageInUse, MountedVolume, NodeContents,
-        StoredContainer, StoredImage, StoredVolume,
+        ContainerManager, ImageInUse, NodeContents, StoredContainer, StoredImage, StoredVolume,
     },
+    volumes::Provider,
 };
 
 use super::transfer::HELPER_LABEL;
@@ -84,7 +84,7 @@ impl Engine {
         Ok(summaries.iter().map(in_use).collect())
     }
 
-    /// Lists the images and volumes on this node, and the image and volumes of each container.
+    /// Lists the images and volumes on this node, and the image of each container.
     ///
     /// # Errors
     /// Fails if a request fails or a response is invalid.
@@ -92,24 +92,15 @@ impl Engine {
         let list =
             |docker: Docker| async move { docker.list_images(None::<ListImagesOptions>).await };
         let images = self.call(LIST_TIMEOUT, Limits::BUFFERED, list);
-        let list =
-            |docker: Docker| async move { docker.list_volumes(None::<ListVolumesOptions>).await };
-        let volumes = self.call(LIST_TIMEOUT, Limits::BUFFERED, list);
         let (images, volumes, containers) =
-            tokio::try_join!(images, volumes, self.container_summaries())?;
-        let storage = |container: ContainerSummary| {
-            // Only volumes have names.
-            let volumes = container.mounts.into_iter().flatten().filter(|mount| {
-                mount.name.as_ref().is_some_and(|name| !name.is_empty()) && mount.rw == Some(true)
-            });
-            let volumes = volumes.filter_map(mounted_volume).collect();
-            let image_id = container.image_id?.into();
-            Some((container.id?.into(), ContainerStorage { image_id, volumes }))
-        };
+            tokio::try_join!(images, self.listed_volumes(), self.container_summaries())?;
+        let image_of =
+            |container: ContainerSummary| Some((container.id?.into(), container.image_id?.into()));
+        let own = volumes.into_iter().filter(|volume| volume.provider != Provider::Cluster);
         Ok(NodeContents {
             images: images.iter().map(stored_image).collect(),
-            volumes: volumes.volumes.into_iter().flatten().map(|v| v.name.into()).collect(),
-            containers: containers.into_iter().filter_map(storage).collect(),
+            volumes: own.map(|volume| (volume.name.as_str().into(), volume)).collect(),
+            containers: containers.into_iter().filter_map(image_of).collect(),
             ..NodeContents::default()
         })
     }
@@ -192,6 +183,8 @@ impl Engine {
                 name: volume.name.as_str().into(),
                 driver: volume.driver.as_str().into(),
                 filesystem: volume.options.get("type").map_or("", String::as_str).into(),
+                device: volume.options.get("device").map_or("", String::as_str).into(),
+                created: volume.created_at.as_deref().and_then(Timestamp::parse),
                 size: sizes.get(&volume.name).copied(),
                 containers: users.get(&volume.name).copied().unwrap_or(0),
                 exited_tasks: exited.remove(&volume.name).unwrap_or_default(),
@@ -252,20 +245,6 @@ fn stored_container(container: ContainerSummary) -> StoredContainer {
         size: None,
         volumes: volumes.filter(|name| !name.is_empty()).map(Arc::from).collect(),
     }
-}
-
-fn mounted_volume(mount: MountPoint) -> Option<MountedVolume> {
-    // The engine names an anonymous volume with 64 hexadecimal digits.
-    let is_anonymous = mount.name.is_some_and(|name| {
-        name.len() == 64 && name.bytes().all(|digit| digit.is_ascii_hexdigit())
-    });
-    let is_local = mount.driver.as_deref() == Some("local");
-    let source = if is_anonymous && is_local { mount.source } else { None };
-    Some(MountedVolume {
-        path: mount.destination?.into(),
-        anonymous_source: source.map(Arc::from),
-        is_empty: false,
-    })
 }
 
 fn stored_image(image: &ImageSummary) -> StoredImage {

@@ -4,12 +4,15 @@ use std::{collections::BTreeMap, io, time::Duration};
 
 use bytes::Bytes;
 use hyper::Method;
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::{
+    Deserialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
 use serde_json::{Value, json};
 use skep_base::text::truncate_message;
 use skep_cluster::{
     Timestamp,
-    volumes::{EngineSetup, ImageBuild, Storage, VolumeCopy, VolumeUser},
+    volumes::{EngineSetup, ImageBuild, Provider, Storage, VolumeCopy, VolumeUser},
 };
 use tokio::sync::mpsc;
 
@@ -51,6 +54,7 @@ struct WireVolume {
     created_at: Option<String>,
     labels: Option<BTreeMap<String, String>>,
     options: Option<BTreeMap<String, String>>,
+    cluster_volume: Option<IgnoredAny>,
 }
 
 #[derive(Deserialize)]
@@ -104,6 +108,16 @@ impl WireVolume {
         self.driver == "local" && self.options.as_ref().is_none_or(BTreeMap::is_empty)
     }
 
+    fn provider(&self) -> Provider {
+        if self.cluster_volume.is_some() {
+            Provider::Cluster
+        } else if self.driver == "local" {
+            Provider::Engine
+        } else {
+            Provider::Plugin
+        }
+    }
+
     fn storage(&self) -> Storage {
         let option =
             |key| self.options.as_ref().and_then(|o| o.get(key)).map_or("", String::as_str);
@@ -137,24 +151,32 @@ impl Engine {
     /// # Errors
     /// Fails if a request fails or a response is invalid.
     pub async fn volume_copies(&self) -> Result<Vec<VolumeCopy>> {
-        let (listed, containers): (WireVolumes, Vec<WireContainer>) = tokio::try_join!(
-            self.get_decoded("/volumes"),
-            self.get_decoded("/containers/json?all=1")
-        )?;
+        let (mut volumes, containers): (_, Vec<WireContainer>) =
+            tokio::try_join!(self.listed_volumes(), self.get_decoded("/containers/json?all=1"))?;
         let mut users: BTreeMap<&str, Vec<VolumeUser>> = BTreeMap::new();
         for container in &containers {
             for name in container.mounts.iter().flatten().filter_map(|m| m.name.as_deref()) {
                 users.entry(name).or_default().push(container.to_user());
             }
         }
+        for volume in &mut volumes {
+            volume.users = users.remove(&*volume.name).unwrap_or_default();
+        }
+        Ok(volumes)
+    }
+
+    /// Lists the volumes on this node, without their users.
+    pub(super) async fn listed_volumes(&self) -> Result<Vec<VolumeCopy>> {
+        let listed: WireVolumes = self.get_decoded("/volumes").await?;
         let to_copy = |volume: WireVolume| VolumeCopy {
+            provider: volume.provider(),
             is_plain: volume.is_plain(),
             storage: (!volume.is_plain()).then(|| volume.storage()),
             mountpoint: volume.mountpoint,
             labels: volume.labels.unwrap_or_default(),
             created: volume.created_at.as_deref().and_then(Timestamp::parse),
             size: None,
-            users: users.remove(&*volume.name).unwrap_or_default(),
+            users: Vec::new(),
             name: volume.name,
         };
         Ok(listed.volumes.into_iter().flatten().map(to_copy).collect())

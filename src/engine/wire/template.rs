@@ -237,6 +237,14 @@ pub(super) struct WireMount<'a> {
     pub read_only: bool,
     #[serde(borrow, deserialize_with = "or_default")]
     pub volume_options: WireVolume<'a>,
+    #[serde(deserialize_with = "or_default")]
+    bind_options: WireBind,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(rename_all = "PascalCase", default)]
+struct WireBind {
+    create_mountpoint: bool,
 }
 
 #[derive(Deserialize, Default)]
@@ -244,6 +252,8 @@ pub(super) struct WireMount<'a> {
 pub(super) struct WireVolume<'a> {
     #[serde(borrow, deserialize_with = "or_default")]
     driver_config: WireVolumeDriver<'a>,
+    #[serde(borrow)]
+    subpath: Text<'a>,
 }
 
 #[derive(Deserialize, Default)]
@@ -277,6 +287,8 @@ impl WireMount<'_> {
             driver: (*driver.name).into(),
             filesystem: driver.options.filesystem.to_ascii_lowercase().into(),
             device: Storage::device(&driver.options.device, &driver.options.mount_options).into(),
+            subpath: (*self.volume_options.subpath).into(),
+            creates_source: self.bind_options.create_mountpoint,
         }
     }
 }

@@ -7,6 +7,7 @@ use skep_action::{
 };
 use skep_cluster::{NodeId, hosts::DiskScope};
 use skep_engine::Engine;
+use skep_state::SeenImages;
 use tokio::task::AbortHandle;
 
 use crate::{
@@ -109,7 +110,9 @@ impl Actor {
                 self.storage_reads.insert(token, read.abort_handle());
             }
             StorageRequest::Facts(query) => {
-                let facts = read_node_facts(self.nodes.clone(), *query);
+                let (_, swarm) = self.spec_history();
+                let seen = SeenImages::new(self.config.history.timeline.as_deref(), &swarm);
+                let facts = read_node_facts(self.nodes.clone(), *query, seen);
                 tokio::spawn(
                     async move { send(&out, token, StorageEvent::Facts(facts.await)).await },
                 );

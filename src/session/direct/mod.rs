@@ -9,7 +9,7 @@ mod poll;
 mod verify;
 mod writer;
 
-use std::time::Instant;
+use std::{path::PathBuf, time::Instant};
 
 use skep_cluster::{Delta, ListId, LookupError, NodeId, Store, TaskScope, Timestamp};
 use skep_engine::{
@@ -65,6 +65,8 @@ pub struct DirectSession {
     swarm_checked_at: Option<Instant>,
     polling: Polling,
     writer: Option<Writer>,
+    /// The directory of the stored history, if there is one.
+    timeline: Option<PathBuf>,
 }
 
 impl DirectSession {
@@ -95,6 +97,7 @@ impl DirectSession {
             swarm_checked_at: None,
             polling: Polling::default(),
             writer: None,
+            timeline: cluster.timeline.clone(),
         })
     }
 

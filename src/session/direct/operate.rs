@@ -9,7 +9,7 @@ use skep_action::plan::{Document, Target};
 use skep_base::backoff::Backoff;
 use skep_cluster::{Delta, ServiceId, Store, TaskScope, grant::ClusterNo, hosts::NodeQuery};
 use skep_engine::connect::CredentialStore;
-use skep_state::SpecHistory;
+use skep_state::{SeenImages, SpecHistory};
 
 use super::{DirectSession, LoadError};
 use crate::{
@@ -159,7 +159,8 @@ impl DirectSession {
     /// Runs a plan's lookups on the nodes, and stores the results.
     pub async fn read_node_facts(&mut self, query: &NodeQuery) {
         if !query.is_empty() {
-            let facts = read_node_facts(self.nodes().clone(), query.clone()).await;
+            let seen = SeenImages::new(self.timeline.as_deref(), &self.swarm_name());
+            let facts = read_node_facts(self.nodes().clone(), query.clone(), seen).await;
             self.apply(Delta::NodeFacts(facts.into()));
         }
     }

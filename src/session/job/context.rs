@@ -2,9 +2,7 @@
 
 use serde_json::Value;
 use skep_action::{audit::AuditRecord, plan::TaskContainer};
-use skep_cluster::{
-    AuditResult, ListScope, ServiceId, Task, grant::WriteGrant, volumes::VolumeContent,
-};
+use skep_cluster::{AuditResult, ServiceId, Task, grant::WriteGrant, volumes::VolumeContent};
 use skep_engine::{Engine, EngineError, Output, connect::CredentialStore};
 use tokio::sync::{mpsc, watch};
 
@@ -125,13 +123,7 @@ impl JobContext {
 
     /// Lists the tasks of a service.
     pub async fn tasks_of(&self, service: &ServiceId) -> Result<Vec<Task>, EngineError> {
-        let scope = ListScope::Services(vec![service.clone()]);
-        let mut list = self.manager.tasks(&scope).await?;
-        let mut tasks = Vec::new();
-        while let Some(batch) = list.next().await? {
-            tasks.extend(batch);
-        }
-        Ok(tasks)
+        self.manager.tasks_of(service).await
     }
 
     /// Appends a line to the audit log. A failure is reported and does not stop the operation.

@@ -10,6 +10,7 @@ pub(crate) mod cleanup;
 mod context;
 mod copy;
 mod exec_all;
+mod mountable;
 mod one_off;
 mod one_off_log;
 mod outcome;

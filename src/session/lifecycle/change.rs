@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use skep_action::{
     plan::{
-        CanaryError, Change, Document, FlagError, NodeChange, Plan, ResolvedImage, Risk,
+        CanaryError, Change, Document, FlagError, NodeChange, Notation, Plan, ResolvedImage, Risk,
         ServiceHistory, Target, update_policy,
     },
     spec::image::{drops_only_digest, image_of},
@@ -219,6 +219,7 @@ impl ChangeDraft {
 
         if let Intent::Flags(flags) = &self.request.intent {
             plan.requested_unmounts = flags.unmounted_targets();
+            plan.notation = Notation::Flags;
         }
         self.report_unmatched_removals(&mut plan, situation.store)?;
         Ok(if self.names_targets() { plan } else { plan.for_members_of_stack() })

@@ -186,7 +186,7 @@ impl<'m> DiskContents<'m> {
             let is_freeable = unused.contains(&*volume.name);
             let status = if is_freeable {
                 "unused"
-            } else if store.relations().volume(&volume.name).is_some() {
+            } else if !store.services_with_volume(&volume.name).is_empty() {
                 "mounted by a service"
             } else {
                 "in use"

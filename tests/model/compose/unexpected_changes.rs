@@ -6,7 +6,7 @@ use skep::{
     cluster::{
         Delta,
         grant::ClusterNo,
-        hosts::{ContainerStorage, NodeContents, NodeFacts, StoredImage},
+        hosts::{NodeContents, NodeFacts, StoredImage},
         spec::template_fingerprint,
     },
 };
@@ -85,8 +85,7 @@ fn restart_that_only_pins_a_tag_is_a_warning_unless_the_build_is_new() {
             let Some(digit) = running_digest else { continue };
             let digests = vec![format!("web@{}", digest(digit)).into()];
             let image = StoredImage { id: "id".into(), digests, ..StoredImage::default() };
-            let container = ContainerStorage { image_id: "id".into(), volumes: Vec::new() };
-            let containers = [(task.container.clone().unwrap(), container)].into();
+            let containers = [(task.container.clone().unwrap(), "id".into())].into();
             let contents = NodeContents { images: vec![image], containers, ..Default::default() };
             facts.nodes.insert(task.node.clone().unwrap(), contents);
         }

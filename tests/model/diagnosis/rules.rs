@@ -177,7 +177,7 @@ fn moved_with_volume(end: TaskState) -> Cluster {
         read_only: false,
         driver: "".into(),
         filesystem: "".into(),
-        device: "".into(),
+        ..Default::default()
     }];
     (c.tasks[0].since, c.tasks[0].created) = (Some(ago(60)), Some(ago(61)));
     let current_node = c.tasks[0].node.clone();
@@ -968,7 +968,7 @@ pub fn cases() -> Vec<(RuleId, Scenario, &'static str)> {
                     read_only: false,
                     driver: "".into(),
                     filesystem: "".into(),
-                    device: "".into(),
+                    ..Default::default()
                 }]
             })
             .into(),

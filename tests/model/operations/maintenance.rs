@@ -690,7 +690,7 @@ fn graceful_drain_warns_about_writable_bind_mounts() {
         plan.services[0].treatment,
         Treatment::StartFirst(StartFirst { tasks: 1, displaced: 0 })
     );
-    assert_eq!(plan.risks, [Risk::BindMountsStay { services: vec!["web".into()] }]);
+    assert!(matches!(&plan.risks[..], [Risk::DataLeft(loss)] if loss.places == ["/srv/data"]));
 }
 
 #[test]

@@ -135,10 +135,7 @@ fn one_off_of_a_stopped_service_runs_on_the_node_that_the_stop_recorded() {
     assert_eq!(warnings, []);
 
     swarm.nodes.pop();
-    assert_eq!(
-        one_off(&swarm, &["true"]).1,
-        [TaskWarning::MayLeaveVolume { volume: "data".into(), pin: None }]
-    );
+    assert_eq!(one_off(&swarm, &["true"]).1, [TaskWarning::MayLeaveVolume("data".into())]);
 }
 
 #[test]
@@ -148,10 +145,7 @@ fn one_off_without_a_task_warns_only_if_several_nodes_meet_the_constraints() {
     swarm.last().mounts[0].driver = "local".into();
     assert_eq!(one_off(&swarm, &["true"]).1, []);
     let swarm = swarm.node("n3");
-    assert_eq!(
-        one_off(&swarm, &["true"]).1,
-        [TaskWarning::MayLeaveVolume { volume: "data".into(), pin: None }]
-    );
+    assert_eq!(one_off(&swarm, &["true"]).1, [TaskWarning::MayLeaveVolume("data".into())]);
 }
 
 #[test]

@@ -19,7 +19,7 @@ use skep::{
     cluster::{
         Availability, Delta, ListId, ListScope, Mode, NodeId, Store, TaskState,
         grant::ClusterNo,
-        hosts::{ContainerStorage, MountedVolume, NodeContents, NodeFacts, StoredVolume},
+        hosts::{NodeContents, NodeFacts, StoredVolume},
         volumes::{
             CopyState, EngineSetup, ImageBuild, Lineage, NodeSurvey, Repin, StaleCopy, Staleness,
             Storage, Stray, VolumeCopy, VolumeUser,
@@ -113,11 +113,11 @@ fn in_use() -> NodeSurvey {
 }
 
 fn store_with(swarm: &Cluster, [first, second]: [NodeSurvey; 2]) -> Store {
-    let volume = MountedVolume { path: "/data".into(), ..MountedVolume::default() };
-    let storage = ContainerStorage { image_id: "id".into(), volumes: vec![volume] };
-    let containers = [("c0ffee00c0ffee00".into(), storage)].into();
+    let containers = [("c0ffee00c0ffee00".into(), "id".into())].into();
+    let images = swarm.tasks.iter().map(|task| task.spec.image.clone());
     let facts = NodeFacts {
         nodes: BTreeMap::from([(node("n1"), NodeContents { containers, ..Default::default() })]),
+        image_volumes: images.map(|image| (image, vec!["/data".into()])).collect(),
         surveys: BTreeMap::from([(node("n1"), Ok(first)), (node("n2"), Ok(second))]),
         ..NodeFacts::default()
     };

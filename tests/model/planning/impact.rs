@@ -1,8 +1,10 @@
 //! Tests of the checks that every plan shares: overlapping copies, anonymous volumes, missing
 //! images, rebuilt tags, and the node that has a stopped service's data.
 
+mod advice;
 mod bind_mounts;
 mod everyday_changes;
+mod locations;
 mod losses;
 mod verdict;
 
@@ -12,9 +14,9 @@ use serde_json::{Value, json};
 use skep::{
     action::{
         plan::{
-            Change, ConfirmMode, Document, Fix, Level, MissingData, NodeChange, OverlapCause, Plan,
-            Recording, Refusal, Risk, ScaleTo, Severity, StackPlan, StackWarning, Starts,
-            WriteTarget,
+            Advice, Change, ConfirmMode, Document, Fix, Level, LossCause, MissingData, NodeChange,
+            OverlapCause, Plan, Recording, Refusal, Risk, ScaleTo, Severity, StackPlan,
+            StackWarning, Starts, WriteTarget,
             maintenance::MaintenancePlan,
             task::{TaskPlan, TaskRequest, TaskWarning},
         },
@@ -23,7 +25,7 @@ use skep::{
     cluster::{
         Availability, Delta, Mode, Mount, NodeId, Store, TaskState,
         grant::ClusterNo,
-        hosts::{ContainerStorage, MountedVolume, NodeContents, NodeFacts, Pull, StoredImage},
+        hosts::{NodeContents, NodeFacts, PathFacts, PathKind, Pull, StoredImage},
         spec::template_fingerprint,
         volumes::{NodeSurvey, VolumeCopy},
     },
@@ -78,20 +80,13 @@ impl Setup {
         let text = |value: &Value| Arc::<str>::from(value.as_str().unwrap_or_default());
         let list =
             |path: &str| spec.pointer(path).and_then(Value::as_array).cloned().unwrap_or_default();
-        let mount = |mount: &Value| Mount {
-            kind: text(&mount["Type"]),
-            source: text(&mount["Source"]),
-            target: text(&mount["Target"]),
-            read_only: mount["ReadOnly"] == true,
-            driver: "local".into(),
-            filesystem: "".into(),
-            device: text(&mount["VolumeOptions"]["DriverConfig"]["Options"]["device"]),
-        };
         let service = self.cluster.last();
         service.image = IMAGE.into();
         service.spec = spec.to_string().into();
         service.mode = Mode::Replicated(spec["Mode"]["Replicated"]["Replicas"].as_u64().unwrap());
-        service.mounts = list("/TaskTemplate/ContainerSpec/Mounts").iter().map(mount).collect();
+        service.mounts = Mount::all_in(&spec);
+        service.max_per_node =
+            spec["TaskTemplate"]["Placement"]["MaxReplicas"].as_u64().unwrap_or(0);
         service.constraints =
             list("/TaskTemplate/Placement/Constraints").iter().map(text).collect();
         let labels = spec["Labels"].as_object().unwrap().iter();
@@ -139,12 +134,35 @@ impl Setup {
     }
 
     /// Records a container on `w1`, whose images must be recorded already.
-    fn container(mut self, id: &str, image_id: &str, volume_paths: &[&str]) -> Self {
-        let volume = |path: &&str| MountedVolume { path: (*path).into(), ..Default::default() };
-        let volumes = volume_paths.iter().map(volume).collect();
+    fn container(mut self, id: &str, image_id: &str) -> Self {
         let node = self.facts.nodes.get_mut(&NodeId::from("id-of-w1")).unwrap();
-        node.containers.insert(id.into(), ContainerStorage { image_id: image_id.into(), volumes });
+        node.containers.insert(id.into(), image_id.into());
         self
+    }
+
+    /// Records the `VOLUME`s of the image.
+    fn image_volumes(mut self, paths: &[&str]) -> Self {
+        self.facts
+            .image_volumes
+            .insert(IMAGE.into(), paths.iter().map(|p| Arc::from(*p)).collect());
+        self
+    }
+
+    /// Records what `node` has at a host path.
+    fn path(mut self, node: &str, path: &str, facts: PathFacts) -> Self {
+        let contents = self.facts.nodes.entry(format!("id-of-{node}").as_str().into()).or_default();
+        contents.paths.insert(path.into(), facts);
+        self
+    }
+
+    /// Records a local volume on `node`, and what its root holds.
+    fn copy(mut self, node: &str, name: &str, kind: PathKind) -> Self {
+        let root = format!("/volumes/{name}");
+        let copy =
+            VolumeCopy { name: name.into(), mountpoint: Some(root.clone()), ..Default::default() };
+        let contents = self.facts.nodes.entry(format!("id-of-{node}").as_str().into()).or_default();
+        contents.volumes.insert(name.into(), copy);
+        self.path(node, &root, PathFacts::of_kind(kind))
     }
 
     fn store(&self) -> Store {
@@ -205,9 +223,15 @@ fn overlap(risks: &[Risk]) -> Option<(Option<&str>, OverlapCause)> {
     })
 }
 
+/// Returns the cause of each of `risks`, or `None` for one that is not about data left behind.
+fn causes(risks: &[Risk]) -> Vec<Option<LossCause>> {
+    let cause = |risk: &Risk| if let Risk::DataLeft(loss) = risk { Some(loss.cause) } else { None };
+    risks.iter().map(cause).collect()
+}
+
 fn lost_paths(risks: &[Risk]) -> Vec<String> {
     let paths = risks.iter().find_map(|risk| match risk {
-        Risk::AnonymousVolumeLost { paths, .. } => Some(paths.clone()),
+        Risk::DataLeft(loss) if loss.cause == LossCause::Anonymous => Some(loss.paths.clone()),
         _ => None,
     });
     paths.unwrap_or_default()
@@ -300,10 +324,26 @@ fn label_slot_volume_long_grace_period_and_scale_up_also_cause_an_overlap() {
     );
 
     let mut slow = Setup::new(1, &[volume()]).pinned();
-    for (seconds, expected) in [(60, None), (61, Some((Some("data"), OverlapCause::SlowStop)))] {
+    for (seconds, stops_first) in [(60, false), (61, true)] {
         Arc::make_mut(&mut slow.cluster.tasks[0].spec).stop_grace = Duration::from_secs(seconds);
-        assert_eq!(overlap(&slow.risks(&Change::Force)), expected);
+        let plan = slow.plan(&Change::Force);
+        assert_eq!((overlap(&risks(&plan)), plan.steps[0].stops_first), (None, stops_first));
+        let outline = plan.outline(&slow.store());
+        assert_eq!(
+            (outline.losses.len(), outline.losses_if_detached.len()),
+            (0, stops_first.into())
+        );
     }
+
+    // Several replicas are never stopped at once.
+    let mut slow_members = Setup::new(3, std::slice::from_ref(&per_slot)).pinned();
+    for task in &mut slow_members.cluster.tasks {
+        task.node = Some("id-of-w1".into());
+        Arc::make_mut(&mut task.spec).stop_grace = Duration::from_secs(61);
+    }
+    let plan = slow_members.plan(&Change::Force);
+    assert_eq!(overlap(&risks(&plan)), Some((Some(source), OverlapCause::SlowStop)));
+    assert!(!plan.steps[0].stops_first && slow_members.has_loss(&Change::Force));
 
     let scale = Change::Scale(ScaleTo::Exactly(2));
     assert_eq!(overlap(&slow.risks(&scale)), Some((Some("data"), OverlapCause::ScaleUp)));
@@ -331,8 +371,7 @@ fn stack_plan_switches_the_overlapping_service_to_stop_first() {
 #[test]
 fn every_plan_that_stops_a_task_names_its_anonymous_volumes() {
     let mounts = [json!({ "Type": "volume", "Target": "/spec" }), bind("/srv/db")];
-    let setup = Setup::new(1, &mounts).images("w1", Vec::new());
-    let setup = setup.container("c0ffee00c0ffee00", "sha256:a", &["/spec", "/image"]);
+    let setup = Setup::new(1, &mounts).image_volumes(&["/image"]);
     let mut plans = setup.risks_of_replacements();
     plans.extend([("stop", setup.risks(&Change::Stop)), ("remove", setup.risks(&Change::Remove))]);
     for (name, risks) in plans {
@@ -340,8 +379,7 @@ fn every_plan_that_stops_a_task_names_its_anonymous_volumes() {
     }
     let scaled_up = setup.risks(&Change::Scale(ScaleTo::Exactly(2)));
     let disposable = setup.label("skep.disposable", "true").risks(&Change::Force);
-    let named = Setup::new(1, &[volume()]).images("w1", Vec::new());
-    let named = named.container("c0ffee00c0ffee00", "sha256:a", &["/data"]).risks(&Change::Force);
+    let named = Setup::new(1, &[volume()]).image_volumes(&["/data/"]).risks(&Change::Force);
     for risks in [scaled_up, disposable, named] {
         assert_eq!(lost_paths(&risks), [""; 0]);
     }
@@ -349,7 +387,7 @@ fn every_plan_that_stops_a_task_names_its_anonymous_volumes() {
 
 fn with_image_only_on_w1(pull: Pull) -> Setup {
     let setup = Setup::new(1, &[]).images("w1", vec![image("sha256:a", &[IMAGE])]);
-    let mut setup = setup.images("m1", Vec::new());
+    let mut setup = setup.images("m1", Vec::new()).image_volumes(&[]);
     setup.facts.pulls.insert(IMAGE.into(), pull);
     setup
 }
@@ -393,7 +431,7 @@ fn after_forced_update(tagged: &str) -> Setup {
     earlier.desired = TaskState::Shutdown;
     setup.cluster.tasks.push(earlier);
     let images = vec![image(tagged, &[IMAGE]), image("sha256:old", &[])];
-    setup.images("w1", images).container("c-old", "sha256:old", &[])
+    setup.images("w1", images).container("c-old", "sha256:old")
 }
 
 #[test]
@@ -430,7 +468,7 @@ fn start_pins_a_service_to_the_node_that_its_stop_recorded() {
     // Writing the spec from the Compose file removes the pin without replacing the task.
     let started = running.clone().with_spec(after.clone());
     let redeployed = started.risks(&Change::Spec(Box::new(running.spec.clone())));
-    assert!(matches!(redeployed.as_slice(), [Risk::PinRemoved { .. }]), "{redeployed:?}");
+    assert_eq!(causes(&redeployed), [Some(LossCause::MayMove)]);
 
     let pinned = running.clone().pinned();
     assert_eq!(pinned.risks(&Change::Stop), [Risk::DownUntilStarted]);
@@ -452,11 +490,7 @@ fn start_fails_while_the_node_with_the_data_is_unavailable() {
         assert_eq!(setup.plan(&Change::Start).skipped[0].reason, refusal);
         let unpinned = setup.plan(&Change::StartUnpinned);
         assert!(unpinned.steps[0].after["TaskTemplate"]["Placement"]["Constraints"].is_null());
-        assert!(
-            matches!(risks(&unpinned).as_slice(), [Risk::VolumeMayMove { .. }]),
-            "{}",
-            setup.spec
-        );
+        assert_eq!(causes(&risks(&unpinned)), [Some(LossCause::Moves)], "{}", setup.spec);
     }
 }
 
@@ -481,9 +515,8 @@ impl Setup {
 #[test]
 fn renamed_service_must_not_start_next_to_the_old_one() {
     let setup = Setup::new(1, &[volume()]).pinned();
-    let second =
-        Risk::SecondServer { service: "renamed".into(), other: "db".into(), mount: "data".into() };
-    assert_eq!(setup.risks_of_new_service(|_| {}), [second]);
+    let risks = setup.risks_of_new_service(|_| {});
+    assert!(matches!(&risks[..], [Risk::SecondServer { other, .. }] if other == "db"), "{risks:?}");
     for (field, value) in [("Image", json!("backup:1")), ("Args", json!(["dump"]))] {
         let sidecar = |spec: &mut Value| spec["TaskTemplate"]["ContainerSpec"][field] = value;
         assert_eq!(setup.risks_of_new_service(sidecar), [], "{field}");
@@ -542,7 +575,7 @@ fn start_without_a_record_looks_for_the_volume_and_refuses_to_choose_among_copie
     assert!(matches!(reason, Refusal::DataNodeUnavailable(MissingData::Ambiguous(_))));
     assert_eq!(setup.plan(&Change::StartUnpinned).steps.len(), 1);
     let replicas = setup.label("skep.stopped", "3").risks(&Change::Start);
-    assert!(matches!(replicas.as_slice(), [Risk::VolumeMayMove { .. }]), "{replicas:?}");
+    assert_eq!(replicas, [], "three replicas use the copies on both nodes");
 }
 
 #[test]
@@ -551,10 +584,13 @@ fn new_service_is_warned_away_from_nodes_that_lack_its_existing_volume() {
     setup.cluster.tasks.clear();
     setup.cluster.last().mode = Mode::Replicated(0);
     assert_eq!(setup.risks_of_new_service(|_| {}), []);
-    setup.facts.nodes.get_mut(&NodeId::from("id-of-w1")).unwrap().volumes.insert("data".into());
+    let empty = setup.clone().copy("w1", "data", PathKind::Empty);
+    assert_eq!(empty.risks_of_new_service(|_| {}), []);
+
+    let setup = setup.copy("w1", "data", PathKind::Directory);
     let risks = setup.risks_of_new_service(|_| {});
-    let [Risk::VolumeExistsElsewhere { pin, .. }] = risks.as_slice() else { panic!("{risks:?}") };
-    assert_eq!(pin.as_deref(), Some("node.hostname==w1"));
+    assert_eq!(causes(&risks), [Some(LossCause::MayMove)]);
+    assert_eq!(risks[0].advice(), [Advice::Pin("node.hostname==w1".into())]);
     assert_eq!(setup.pinned().risks_of_new_service(|_| {}), []);
 }
 
@@ -567,19 +603,18 @@ fn replacing_moving_or_removing_the_volume_of_a_service_is_a_danger() {
         setup.risks(&Change::Restore(Box::new(spec)))
     };
     let other = |source, target| json!({ "Type": "volume", "Source": source, "Target": target });
-    let lost =
-        Risk::VolumeUnmounted { service: "db".into(), volume: "data".into(), path: "/data".into() };
     for mounts in [json!([]), json!([other("new", "/data")]), json!([other("data", "/new")])] {
-        assert_eq!(with_mounts(mounts), std::slice::from_ref(&lost));
+        assert_eq!(causes(&with_mounts(mounts)), [Some(LossCause::Unmounted)]);
     }
     assert_eq!(with_mounts(json!([volume(), other("logs", "/logs")])), []);
 }
 
 #[test]
-fn anonymous_volume_is_a_danger_only_without_other_replicas() {
+fn anonymous_volume_is_a_danger_unless_its_replica_is_scaled_away() {
     let anonymous = [json!({ "Type": "volume", "Target": "/data" })];
-    let severity = |replicas| Setup::new(replicas, &anonymous).risks(&Change::Force)[0].severity();
-    assert_eq!([severity(1), severity(3)], [Severity::Danger, Severity::Caution]);
+    let severity = |replicas, change| Setup::new(replicas, &anonymous).risks(&change)[0].severity();
+    assert_eq!([severity(1, Change::Force), severity(3, Change::Force)], [Severity::Danger; 2]);
+    assert_eq!(severity(3, Change::Scale(ScaleTo::Exactly(2))), Severity::Caution);
 }
 
 #[test]
@@ -593,28 +628,31 @@ fn mistyped_overlap_label_is_reported() {
 }
 
 #[test]
-fn removing_any_pin_and_starting_without_the_volume_are_dangers() {
+fn removing_any_pin_and_starting_without_the_volume_are_reported() {
     let running = Setup::new(1, &[volume()]);
     let pinned = running.clone().pinned();
     let risks = pinned.risks(&Change::Spec(Box::new(running.spec)));
-    assert!(matches!(risks.as_slice(), [Risk::PinRemoved { .. }]), "{risks:?}");
+    assert_eq!(causes(&risks), [Some(LossCause::MayMove)]);
 
-    let mut stopped = pinned.after(&Change::Stop).images("w1", Vec::new());
+    let stopped = pinned.after(&Change::Stop).images("w1", Vec::new());
     assert!(matches!(stopped.risks(&Change::Start).as_slice(), [Risk::VolumeGone { .. }]));
-    stopped.facts.nodes.values_mut().for_each(|node| node.volumes.extend(["data".into()]));
-    assert_eq!(stopped.risks(&Change::Start), []);
+    assert_eq!(stopped.copy("w1", "data", PathKind::Directory).risks(&Change::Start), []);
 }
 
 #[test]
 fn bound_volume_is_treated_as_a_bind_mount_unless_every_node_shares_its_path() {
-    let mut setup = Setup::new(1, &[volume()]).images("m1", Vec::new()).images("w1", Vec::new());
-    let mount = &mut setup.cluster.last().mounts[0];
-    mount.filesystem = "none".into();
-    mount.device = "/mnt/db".into();
-    setup.facts.nodes.values_mut().for_each(|node| node.paths.extend([("/mnt/db".into(), true)]));
-    for node in ["id-of-w1", "id-of-m1"] {
-        assert!(matches!(setup.risks(&Change::Force)[..], [Risk::BindMountMayMove { .. }]));
-        setup.facts.nodes.entry(node.into()).or_default().shared_paths.insert("/mnt/db".into());
+    let mut mount = volume();
+    let options = json!({ "type": "none", "o": "bind", "device": "/mnt/db" });
+    mount["VolumeOptions"] = json!({ "DriverConfig": { "Options": options } });
+    let local = PathFacts::of_kind(PathKind::Directory);
+    let mut setup = Setup::new(1, &[mount]).path("m1", "/mnt/db", local.clone()).path(
+        "w1",
+        "/mnt/db",
+        local.clone(),
+    );
+    for node in ["w1", "m1"] {
+        assert_eq!(causes(&setup.risks(&Change::Force)), [Some(LossCause::MayMove)]);
+        setup = setup.path(node, "/mnt/db", PathFacts { is_shared: true, ..local.clone() });
     }
     assert_eq!(setup.risks(&Change::Force), []);
 }
@@ -624,7 +662,7 @@ fn replica_that_is_down_adds_no_data_warning_to_a_service_that_fills_every_node(
     let mut setup = Setup::new(2, &[volume()]);
     setup.cluster.tasks.truncate(1);
     let warns = |setup: &Setup| {
-        setup.risks(&Change::Force).iter().any(|risk| matches!(risk, Risk::VolumeMayMove { .. }))
+        setup.risks(&Change::Force).iter().any(|risk| matches!(risk, Risk::DataLeft(_)))
     };
     assert!(!warns(&setup));
     setup.cluster = setup.cluster.node("w2");

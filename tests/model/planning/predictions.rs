@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use serde_json::{Value, json};
 use skep::{
     action::plan::{
-        Change, ConfirmMode, Confirmation, Document, Fix, Impact, NodeChange, Plan, Risk, ScaleTo,
-        Severity, Warning,
+        Advice, Change, ConfirmMode, Confirmation, Document, Fix, Impact, NodeChange, Plan, Risk,
+        ScaleTo, Severity, Warning,
     },
     cluster::{
         Availability, Mode, RestartCondition, RestartPolicy, TaskState,
@@ -73,7 +73,10 @@ fn has(plan: &Plan, is_expected: impl Fn(&Risk) -> bool) -> bool {
 }
 
 fn warns_about_volume(plan: &Plan) -> bool {
-    has(plan, |risk| matches!(risk, Risk::VolumeMayMove { volume, .. } if volume == "data"))
+    has(
+        plan,
+        |risk| matches!(risk, Risk::DataLeft(loss) if loss.is_move() && loss.places == ["the volume data"]),
+    )
 }
 
 #[test]
@@ -147,7 +150,7 @@ fn drain_warns_about_bind_mounts_that_may_hold_data() {
         mount.kind = "bind".into();
         mount.source = source.into();
         mount.read_only = read_only;
-        let is_about_files = |risk: &Risk| matches!(risk, Risk::BindMountMayMove { .. });
+        let is_about_files = |risk: &Risk| matches!(risk, Risk::DataLeft(loss) if loss.is_move());
         assert_eq!(has(&drain(&c), is_about_files), warns, "{source}");
     }
 }
@@ -163,9 +166,10 @@ fn update_warns_about_a_bind_mount_only_if_the_task_may_leave_it() {
         spec["TaskTemplate"]["ContainerSpec"]["Mounts"] =
             json!([{ "Type": "bind", "Source": "/srv/db", "Target": "/data" }]);
         spec["Labels"] = labels;
-        has(&plan_service(&c, &spec, &Change::Force), |risk| {
-            matches!(risk, Risk::BindMountMayMove { .. })
-        })
+        has(
+            &plan_service(&c, &spec, &Change::Force),
+            |risk| matches!(risk, Risk::DataLeft(loss) if loss.is_move()),
+        )
     };
     let pin = format!("node.id=={}", c.tasks[0].node.as_ref().unwrap());
     assert!(warns(&[], json!({})));
@@ -207,14 +211,11 @@ fn pin_is_not_offered_when_the_data_may_be_on_another_node() {
     let c = with_earlier_task_on_m1(database("local"), TaskState::Shutdown, 86_400);
     let plan = plan_service(&c, &spec(&[]), &Change::Force);
     assert_eq!(plan.fix_value(Fix::Pin), None);
-    assert!(has(
-        &plan,
-        |risk| matches!(risk, Risk::VolumeMayMove { other_copies, .. } if *other_copies == ["m1"])
-    ));
+    assert!(warns_about_volume(&plan));
 }
 
 #[test]
-fn return_to_an_earlier_copy_is_not_reported_as_starting_empty() {
+fn return_to_an_earlier_copy_is_told_from_a_move_to_an_empty_node() {
     let pin_to_m1 = |c: &Cluster| {
         let raw = json!({
             "ID": "id-of-db", "Version": { "Index": 7 },
@@ -222,12 +223,11 @@ fn return_to_an_earlier_copy_is_not_reported_as_starting_empty() {
         });
         let documents = [Document::from_service(&raw).unwrap()];
         let plan = Plan::new(ClusterNo(0), &documents, &Change::Rollback, &c.store());
-        let returns =
-            |risk: &Risk| matches!(risk, Risk::EarlierCopyUsed { node, .. } if node == "m1");
+        let returns = |risk: &Risk| matches!(risk.advice(), [Advice::Return(node)] if node == "m1");
         (has(&plan, returns), warns_about_volume(&plan))
     };
     let strayed = with_earlier_task_on_m1(database("local"), TaskState::Shutdown, 86_400);
-    assert_eq!(pin_to_m1(&strayed), (true, false));
+    assert_eq!(pin_to_m1(&strayed), (true, true));
     assert_eq!(pin_to_m1(&database("local")), (false, true));
 }
 

@@ -110,7 +110,7 @@ fn volume(source: &str, driver: &str) -> Mount {
         read_only: false,
         driver: driver.into(),
         filesystem: "".into(),
-        device: "".into(),
+        ..Default::default()
     }
 }
 

@@ -96,6 +96,8 @@ pub struct Export {
     pub text: String,
     pub configs: Vec<ConfigFile>,
     pub omissions: Vec<Omission>,
+    /// The services that would not find their data if the file were deployed.
+    pub misplaced_data: BTreeSet<String>,
     /// The names of the secrets that the file refers to. Their content can't be read.
     pub secrets: Vec<String>,
 }
@@ -124,13 +126,22 @@ struct Exporter<'s> {
     digests: BTreeMap<String, String>,
     configs: Vec<ConfigFile>,
     omissions: Vec<Omission>,
+    misplaced_data: BTreeSet<String>,
 }
 
 impl<'s> Exporter<'s> {
     fn new(source: &'s StackSource, style: ConfigStyle) -> Self {
         let sections = BTreeMap::new();
         let digests = BTreeMap::new();
-        Self { source, style, sections, digests, configs: Vec::new(), omissions: Vec::new() }
+        Self {
+            source,
+            style,
+            sections,
+            digests,
+            configs: Vec::new(),
+            omissions: Vec::new(),
+            misplaced_data: BTreeSet::new(),
+        }
     }
 
     fn omit(&mut self, kind: StackObject, name: &str, setting: impl Into<String>) {
@@ -172,7 +183,7 @@ impl StackSource {
             put_nonempty(&mut document, section, exporter.section(section));
         }
 
-        let Exporter { digests, configs, omissions, .. } = exporter;
+        let Exporter { digests, configs, omissions, misplaced_data, .. } = exporter;
         let mut header = Vec::new();
         if !omissions.is_empty() {
             header.push(comment("This file lacks the following settings of the stack:"));
@@ -193,6 +204,7 @@ impl StackSource {
             text: header.join("\n") + &to_compose_yaml(&document, &remark),
             configs,
             omissions,
+            misplaced_data,
         }
     }
 

@@ -110,7 +110,7 @@ impl ServiceExporter<'_, '_> {
         self.environment();
         self.each("EndpointSpec.Ports", "ports", |_, port| Some(port_entry(port)));
         self.networks();
-        self.each(&container("Mounts"), "volumes", Self::mount);
+        self.each(&container("Mounts"), "volumes", Self::mount_or_omission);
         self.each(&container("Configs"), "configs", |service, reference| {
             take(reference, "ConfigID");
             let key = service.exporter.config(&take_text(reference, "ConfigName"));
@@ -235,6 +235,16 @@ impl ServiceExporter<'_, '_> {
         } else if networks.keys().any(|key| key != "default") {
             put(&mut self.output, "networks", networks.keys().cloned().collect::<Vec<_>>());
         }
+    }
+
+    /// Like [`Self::mount`], but notes if the export loses the location of the mount's data.
+    fn mount_or_omission(&mut self, mount: &mut Value) -> Option<Value> {
+        let entry = self.mount(mount);
+        let has_subpath = mount["VolumeOptions"]["Subpath"].as_str().is_some_and(|s| !s.is_empty());
+        if entry.is_none() || has_subpath {
+            self.exporter.misplaced_data.insert(self.name.to_owned());
+        }
+        entry
     }
 
     fn mount(&mut self, mount: &mut Value) -> Option<Value> {

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::{Change, Plan};
 use crate::plan::{
     object::{DocumentError, RolloutRole, constraints::add_constraint, document::set_field},
-    risk::{OverlapCause, Risk},
+    risk::{Advice, OverlapCause, Risk},
 };
 
 /// A kind of edit that removes the cause of a warning.
@@ -23,15 +23,13 @@ impl Fix {
     /// Returns the value that this fix writes for `risk`, or `None` if it does not help.
     pub(in crate::plan) fn value_for(self, risk: &Risk) -> Option<&str> {
         match (self, risk) {
-            (
-                Self::Pin,
-                Risk::VolumeMayMove { pin, .. }
-                | Risk::BindMountMayMove { pin, .. }
-                | Risk::VolumeExistsElsewhere { pin, .. }
-                | Risk::VolumeSplit { pin, .. }
-                | Risk::ImageUnavailable { pin, .. },
-            ) => pin.as_deref(),
-            (Self::Pin, Risk::PinRemoved { pin, .. }) => Some(pin),
+            (Self::Pin, Risk::VolumeSplit { pin, .. } | Risk::ImageUnavailable { pin, .. }) => {
+                pin.as_deref()
+            }
+            (Self::Pin, _) => match risk.advice().first()? {
+                Advice::Pin(pin) => Some(pin),
+                _ => None,
+            },
             (Self::StopFirst, Risk::CopiesOverlap { cause: OverlapCause::StartFirst, .. }) => {
                 Some("stop-first")
             }
@@ -60,7 +58,10 @@ impl Fix {
 impl Plan {
     /// Returns the value that `fix` would write, if it helps this plan's only service.
     pub fn fix_value(&self, fix: Fix) -> Option<&str> {
-        let [_] = self.steps.as_slice() else { return None };
+        let [step] = self.steps.as_slice() else { return None };
+        if step.target.node().is_some() {
+            return None;
+        }
         self.warnings.iter().find_map(|warning| fix.value_for(&warning.risk))
     }
 

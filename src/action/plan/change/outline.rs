@@ -6,12 +6,12 @@ use super::{Change, NodeChange, Plan, Step};
 use crate::{
     plan::{
         effects::Uptime,
-        object::document::runs_no_tasks,
+        object::{RolloutRole, document::runs_no_tasks},
         review::{
             ChangeKind, OutlineLine, PlanOutline, RowChange, ServiceRow, Suggestion, Verdict,
             outline::{object_names, sort_rows},
         },
-        risk::{Loss, Warning, notices},
+        risk::{Loss, Risk, Warning, notices},
     },
     spec::StackObject,
 };
@@ -24,6 +24,7 @@ impl Plan {
             verdict: Verdict::new(&services, risks(), store),
             warnings: notices(self.warnings.iter().cloned()),
             losses: self.losses(),
+            losses_if_detached: risks().filter_map(Risk::loss_if_detached).collect(),
             suggestion: Suggestion::find(risks()),
             not_checked: self.query.describe_gaps(store),
             commands: self.steps.iter().map(|step| step.command.clone()).collect(),
@@ -78,7 +79,7 @@ impl Plan {
 
     fn losses(&self) -> Vec<Loss> {
         let side_effects = self.warnings.iter().filter(|warning| !self.is_requested(warning));
-        side_effects.filter_map(|warning| warning.risk.loss()).collect()
+        side_effects.filter_map(|warning| warning.risk.loss(self.notation)).collect()
     }
 
     /// Returns true if `warning` only describes what the user has asked for.
@@ -88,7 +89,9 @@ impl Plan {
             return false;
         };
 
-        runs_no_tasks(&step.after)
+        let is_rollback = step.change.profile().rollout == RolloutRole::EarlierSpec;
+        runs_no_tasks(&step.after) && warning.risk.follows_from_stopping()
+            || is_rollback && warning.risk.is_about_data()
             || matches!(step.change, Change::StartUnpinned)
             || warning.risk.follows_from_unmounting(&self.requested_unmounts)
     }

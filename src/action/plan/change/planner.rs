@@ -11,6 +11,7 @@ use skep_cluster::{
     Service, ServiceId, Store,
     grant::{ClusterNo, WriteGrant},
     hosts::NodeQuery,
+    spec::{is_stopped_for_update, undo_stop},
 };
 
 use super::{Change, ResolvedImage, Step, outdated::TaskImpact};
@@ -22,7 +23,7 @@ use crate::{
             target::TargetNames,
         },
         review::{ApprovalError, Approved, ConfirmMode, Confirmation, churn::Churn},
-        risk::{Risk, Severity, Warning, WarningKey},
+        risk::{Notation, Risk, Severity, Warning, WarningKey},
     },
     spec::{Adjustment, PrivateValues, StackObject, VolumeChange, diff, image::image_of},
 };
@@ -58,6 +59,8 @@ pub struct Plan {
     pub skipped: Vec<Skipped>,
     /// The targets of the mounts that the user has named for removal.
     pub requested_unmounts: Vec<String>,
+    /// How the user has described the change.
+    pub notation: Notation,
     pub confirm: ConfirmMode,
 }
 
@@ -78,6 +81,10 @@ pub(in crate::plan) fn checked_spec(
     let operation = change.operation();
     operation.check(document, store)?;
     let mut after = change.apply(document)?;
+    // The next update finishes one that was interrupted while it waited for its task to stop.
+    if is_stopped_for_update(&document.spec) && is_stopped_for_update(&after) {
+        undo_stop(&mut after);
+    }
     let adjustments = operation.validate(document, &mut after, store)?;
     // The engine's rollback writes the previous spec as it is.
     if let Some(service) = service
@@ -119,6 +126,7 @@ impl Plan {
             query: NodeQuery::default(),
             skipped: Vec::new(),
             requested_unmounts: Vec::new(),
+            notation: Notation::Other,
             confirm: ConfirmMode::Yes,
         };
         // Simulate node changes in a copy of the store, so that each node's prediction accounts for
@@ -151,6 +159,7 @@ impl Plan {
             }
             plan.record_task_impact(&names.display, &prediction, store);
             let object = is_batch.then(|| names.display.clone());
+            let stops_first = prediction.risks.iter().any(|r| matches!(r, Risk::StopsFirst { .. }));
             let volumes = VolumeChange::find(&after, &[&document.spec]);
             let risks = (prediction.risks.into_iter())
                 .chain(adjustments.into_iter().map(Risk::FieldAdjusted))
@@ -184,6 +193,7 @@ impl Plan {
                 after,
                 evictions: prediction.leaving,
                 is_migration: false,
+                stops_first,
                 needed_by: Vec::new(),
                 private_values: PrivateValues::default(),
             });

@@ -34,6 +34,8 @@ pub struct Step {
     pub evictions: Vec<EvictionImpact>,
     /// True for a service that must run to completion before its dependents are written.
     pub is_migration: bool,
+    /// True if the service is stopped, and its task awaited, before the write.
+    pub stops_first: bool,
     /// The names of the migrations that depend on this service.
     pub needed_by: Vec<String>,
     /// The values that a deploy has substituted into `after`.
@@ -84,6 +86,7 @@ impl Step {
             command: String::new(),
             evictions: Vec::new(),
             is_migration: false,
+            stops_first: false,
             needed_by: Vec::new(),
             private_values: PrivateValues::default(),
         }

@@ -8,8 +8,9 @@ use skep_cluster::{
 };
 
 use super::{
-    Prediction, Turnover, Uptime, mounts::predict_mounts, placement::unplaced,
-    scaling::scale_up_summary, specified::new_service, startup::predict_startup,
+    Placer, Prediction, Turnover, Uptime, overlap::predict_second_server, placement::unplaced,
+    running_tasks, scaling::scale_up_summary, spec_risks::labels_on_containers,
+    specified::new_service, startup::predict_startup,
 };
 use crate::plan::{
     object::document::replicas,
@@ -40,14 +41,21 @@ pub(in crate::plan) fn predict_new_service(
         Prediction { unplaced: unplaced(&room, &new), summary, risks, ..Prediction::default() };
 
     let recreated = store.service(&new.id);
-    prediction.absorb(predict_mounts(recreated, &new, spec, store));
+    prediction.absorb(predict_second_server(recreated, &new, spec, store));
+    prediction.risks.extend(labels_on_containers(&new.name, spec));
     prediction.absorb(predict_startup(None, &new, spec, store));
 
     let starts = (replicas(spec) != Some(0)).then_some(Starts::Additions);
     prediction.uptime = starts.map_or(Uptime::Unaffected, |_| Uptime::Starts);
-    let is_image_resolved = new.image.contains('@');
-    prediction.absorb(
-        Turnover { is_image_resolved, ..Turnover::new(&new, Vec::new(), starts) }.assess(store),
-    );
+
+    let replaced = recreated.map(|old| running_tasks(old, store)).unwrap_or_default();
+    let starts = if replaced.is_empty() { starts } else { starts.and(Some(Starts::Replacements)) };
+    let turnover = Turnover {
+        before: recreated,
+        placer: if starts.is_some() { Placer::Swarm } else { Placer::Nobody },
+        is_image_resolved: new.image.contains('@'),
+        ..Turnover::new(&new, replaced, starts)
+    };
+    prediction.absorb(turnover.assess(store));
     prediction
 }

@@ -48,27 +48,20 @@ fn impact(leaving: &EvictionImpact) -> Option<Impact> {
     }
 }
 
-/// Combines the [`Risk::Evicted`] entries of several services into one entry per impact, and their
-/// [`Risk::BindMountsStay`] entries into one, so that draining a busy node does not produce a
-/// warning for each service.
+/// Combines the [`Risk::Evicted`] entries of several services into one entry per impact, so that
+/// draining a busy node does not produce a warning for each service.
 pub(super) fn merge_impacts(risks: impl Iterator<Item = Risk>) -> Vec<Risk> {
     let mut by_impact: BTreeMap<Impact, Vec<String>> = BTreeMap::new();
-    let mut with_bind_mounts = Vec::new();
     let mut merged = Vec::new();
     for risk in risks {
         match risk {
             Risk::Evicted { impact, services } => {
                 by_impact.entry(impact).or_default().extend(services)
             }
-            Risk::BindMountsStay { services } => with_bind_mounts.extend(services),
             other => merged.push(other),
         }
     }
 
-    if !with_bind_mounts.is_empty() {
-        with_bind_mounts.sort_unstable();
-        merged.push(Risk::BindMountsStay { services: with_bind_mounts });
-    }
     merged.extend(by_impact.into_iter().map(|(impact, mut services)| {
         services.sort_unstable();
         Risk::Evicted { impact, services }

@@ -4,15 +4,14 @@
 //! update, edit, rollback, deploy) or an eviction (drain, label or role change). A plan that stops
 //! or starts tasks in another way uses `Turnover`, which holds the checks that all of them share.
 
-pub(super) mod bind_mounts;
 mod cause;
 mod creation;
+mod data;
 mod eviction;
 mod failures;
 mod health_gap;
 mod interrupted_updates;
 mod memory;
-mod mounts;
 mod moved_tag;
 pub(super) mod node;
 mod overlap;
@@ -40,7 +39,7 @@ pub(super) use self::{
     scaling::running_tasks,
     service::{assess_removal, predict_update},
     startup::check_startup,
-    turnover::Turnover,
+    turnover::{Placer, RolloutOrder, Turnover},
     update::{SpecUpdate, replaces_tasks},
     wiring::WiringChange,
 };

@@ -35,7 +35,7 @@ pub(in crate::plan) fn predict_moved_tag(
     let facts = store.node_facts();
     let builds = earlier.and_then(|task| {
         let current = facts.nodes.get(task.node.as_ref()?)?.image(image)?;
-        Some((&facts.container_of(task)?.image_id, &current.id))
+        Some((facts.image_id_of(task)?, &current.id))
     });
     let earlier_build = match builds {
         Some((earlier, current)) if earlier != current => Some(earlier.to_string()),

@@ -1,10 +1,13 @@
 //! Predicts which tasks leave a node or start on it when the node changes.
 
+use std::collections::BTreeSet;
+
 use skep_base::text::pluralize;
 use skep_cluster::{
-    Mode, Node, NodeId, Service, Store, Task, TaskState,
+    Mode, Mount, Node, NodeId, Service, Store, Task, TaskState,
     scheduling::{
-        EvictionImpact, awaits_activation, is_eligible, simulate_eviction, violates_constraints,
+        EvictionImpact, awaits_activation, is_eligible, meets_constraints, simulate_eviction,
+        violates_constraints,
     },
 };
 
@@ -109,7 +112,11 @@ fn add_service_risks(id: &NodeId, store: &Store, node: &mut Prediction) {
         node.is_destructive |= prediction.is_destructive;
         risks.extend(prediction.risks);
 
-        let (move_risks, query) = assess_handover(service, id, store);
+        let (mut move_risks, query) = assess_handover(service, id, store);
+        // The data of a task that gets no replacement waits for it.
+        if evictions.rescheduled() == 0 {
+            move_risks.retain(|risk| !matches!(risk, Risk::DataLeft(loss) if loss.is_move()));
+        }
         risks.extend(move_risks);
         let is_pinned = service.constraints.iter().any(|constraint| is_pin(constraint));
         if is_pinned && service.mode == Mode::Replicated(1) && service.local_volume().is_some() {
@@ -189,4 +196,46 @@ fn count_starting_tasks(node: &Node, after: &Node, store: &Store) -> (usize, usi
 
 pub(in crate::plan) fn count_live_tasks(node: &Node, store: &Store) -> usize {
     store.tasks_on(&node.id).filter(|t| t.is_live() && t.is_wanted()).count()
+}
+
+/// Returns the services, the data and the labels that depend on `node` being part of the Swarm.
+pub(in crate::plan) fn removal_risks(node: &Node, store: &Store) -> Vec<Risk> {
+    let mut services = Vec::new();
+    let mut places = BTreeSet::new();
+    for service in store.services().filter(|service| !service.mode.is_job()) {
+        let mut allowed = store.nodes().filter(|n| meets_constraints(&service.constraints, n));
+        let is_last_node =
+            allowed.next().is_some_and(|only| only.id == node.id) && allowed.next().is_none();
+        if is_last_node {
+            services.push(service.name.to_string());
+        }
+
+        let mut tasks = store.tasks_on(&node.id);
+        let has_run_here = service.stopped_on().as_ref() == Some(&node.id)
+            || tasks.any(|task| task.service == service.id && task.container.is_some());
+        let is_on_disk = |mount: &&Mount| mount.is_local_volume() || mount.host_path().is_some();
+        for mount in service.mounts.iter().filter(is_on_disk) {
+            if (has_run_here || is_last_node)
+                && mount.holds_data()
+                && !service.discards(&mount.target)
+            {
+                places.insert(format!("{} of {}", mount.source, service.name));
+            }
+        }
+    }
+    services.sort_unstable();
+
+    let mut risks = Vec::new();
+    if !services.is_empty() {
+        risks.push(Risk::LastEligibleNode { services });
+    }
+    // A host that has already joined again has its data, but none of its labels.
+    if !places.is_empty() && store.successor(node).is_none() {
+        risks.push(Risk::DataStaysOnNode { places: places.into_iter().collect() });
+    }
+    if !node.labels.is_empty() {
+        let labels = node.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        risks.push(Risk::NodeLabelsDeleted { labels });
+    }
+    risks
 }

@@ -7,7 +7,8 @@ use skep_base::text::{format_duration_exact, pluralize};
 use skep_cluster::{Service, Store};
 
 use super::{
-    HealthGap, Prediction, RequestGap, SpecUpdate, Turnover, Uptime, placement,
+    HealthGap, Placer, Prediction, RequestGap, RolloutOrder, SpecUpdate, Turnover, Uptime,
+    placement,
     reruns::{self, count_outdated_in_paused_update, count_outdated_in_unfinished_update},
     scaling::{
         count_empty_slots, count_stopped_tasks, running, running_tasks, scale_down_summary,
@@ -65,7 +66,7 @@ impl SpecUpdate<'_> {
     /// Returns the tasks that stop and start. `updated` is `service` with the new spec.
     pub(super) fn turnover<'s>(
         self,
-        service: &Service,
+        service: &'s Service,
         updated: &'s Service,
         store: &'s Store,
     ) -> Turnover<'s> {
@@ -83,12 +84,38 @@ impl SpecUpdate<'_> {
             None
         };
 
-        let stops = replaces || count_stopped_tasks(self.after, service, store) > 0;
+        let scales_down = count_stopped_tasks(self.after, service, store) > 0;
+        let stopping = if scales_down || replaces && !self.replaces_tasks() {
+            running
+        } else if replaces {
+            self.find_tasks(TaskMatch::Differs, service, store)
+        } else {
+            Vec::new()
+        };
+
         let is_new_digest = updated.image != service.image && updated.image.contains('@');
         Turnover {
+            before: Some(service),
+            placer: if self.places_tasks(service, store) { Placer::Swarm } else { Placer::Nobody },
+            rollout: RolloutOrder::new(self.policy(), self.after),
+            is_scale_down: scales_down && !replaces && desired > 0,
             is_image_resolved: is_new_digest && self.profile.rollout != RolloutRole::EarlierSpec,
-            ..Turnover::new(updated, if stops { running } else { Vec::new() }, starts)
+            ..Turnover::new(updated, stopping, starts)
         }
+    }
+
+    /// Returns true if a new task will take the place of one that runs or used to run. Additional
+    /// replicas do not count, because they have no data yet.
+    fn places_tasks(self, service: &Service, store: &Store) -> bool {
+        let (from, to) = self.replicas();
+        if to == Some(0) {
+            // This is the last chance to warn with the node's name, because Swarm deletes the tasks.
+            return running(service, store) > 0;
+        }
+
+        let revives = running(service, store) == 0 && (self.replaces_tasks() || from == Some(0));
+        (revives || self.outdated_tasks(service, store) > 0)
+            && placement::capacity_after(self, service, store).tasks > 0
     }
 
     fn scale_to_zero_risk(self, service: &Service, store: &Store) -> Option<Risk> {

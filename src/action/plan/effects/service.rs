@@ -1,13 +1,10 @@
 //! Combines the predictions for one service.
 
-use skep_cluster::{Service, ServiceId, Store};
+use skep_cluster::{Mount, Service, ServiceId, Store};
 
 use super::{
-    Prediction, SpecUpdate, Turnover, Uptime, bind_mounts,
-    cause::Cause,
-    eviction, failures, memory, mounts, overlap, predict_moved_tag, running_tasks, spec_risks,
-    specified::{mounts_of, with_spec},
-    startup, subnets, volumes,
+    Prediction, SpecUpdate, Turnover, Uptime, cause::Cause, eviction, failures, memory, overlap,
+    predict_moved_tag, running_tasks, spec_risks, specified::with_spec, startup, subnets, volumes,
 };
 use crate::plan::{
     object::{Request, RolloutRole},
@@ -18,14 +15,7 @@ use crate::plan::{
 pub(super) fn predict(service: &Service, cause: Cause<'_>, store: &Store) -> Prediction {
     let mut prediction = match cause {
         Cause::Update(update) => predict_spec_change(update, service, store),
-        Cause::Eviction(leaving) => {
-            let mut prediction = eviction::predict(service, leaving);
-            if leaving.rescheduled() > 0 && !service.mode.is_job() && !service.is_disposable() {
-                prediction.risks.extend(volumes::eviction_risk(service));
-                prediction.risks.extend(bind_mounts::eviction_risk(service, store));
-            }
-            prediction
-        }
+        Cause::Eviction(leaving) => eviction::predict(service, leaving),
     };
 
     if let Some(risk) = failures::new_task_failure_risk(service, cause, store) {
@@ -46,14 +36,14 @@ fn predict_spec_change(update: SpecUpdate<'_>, service: &Service, store: &Store)
     prediction.uptime = Uptime::of_update(update, service, &prediction, store);
     prediction.absorb(memory::predict_limit(update, service, store));
 
-    prediction.risks.extend(overlap::overlap_risk(update, service, &updated, store));
-    prediction.risks.extend(volumes::volume_risk(update, service, &updated, store));
-    prediction.risks.extend(bind_mounts::update_risk(update, service, &updated, store));
     // The document may be newer than the store.
-    let current = Service { mounts: mounts_of(before), ..service.clone() };
-    prediction.absorb(mounts::predict_mounts(Some(&current), &updated, after, store));
+    let current = Service { mounts: Mount::all_in(before), ..service.clone() };
+    prediction.absorb(overlap::predict_overlap(update, &current, &updated, store));
+    prediction.absorb(overlap::predict_second_server(Some(&current), &updated, after, store));
+    prediction.absorb(update.turnover(&current, &updated, store).assess(store));
+    prediction.risks.extend(volumes::recorded_node_note(&current, &updated, store));
+    prediction.risks.extend(volumes::missing_volume_risk(update, &current, &updated, store));
 
-    prediction.absorb(update.turnover(service, &updated, store).assess(store));
     prediction.absorb(startup::predict_startup(Some((service, before)), &updated, after, store));
     if update.profile.rollout == RolloutRole::EarlierSpec && update.replaces_tasks() {
         prediction.absorb(predict_moved_tag(before, after, service, store));

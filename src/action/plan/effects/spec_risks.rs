@@ -8,10 +8,11 @@ use skep_cluster::{
     scheduling::task_predating_previous_spec, tags::TagVersion,
 };
 
+use skep_cluster::scheduling::{DISCARD_LABEL, DISPOSABLE_LABEL, OVERLAP_LABEL, STORAGE_LABEL};
+
 use super::{
     SpecUpdate,
     failures::{error_of, last_failure},
-    specified::mounts_of,
 };
 use crate::{
     plan::{
@@ -36,6 +37,7 @@ pub(super) fn collect(
         risks.push(Risk::RollbackTargetReplaced);
     }
 
+    risks.extend(labels_on_containers(&update.document.name, update.after));
     risks.extend(dropped_digest(update));
     risks.extend(kept_build(update));
     risks.extend(major_version_with_data(update));
@@ -54,6 +56,17 @@ pub(super) fn collect(
         }
     }
     risks
+}
+
+/// Warns about each of skep's labels that `spec` has only on its containers.
+pub(super) fn labels_on_containers(service: &str, spec: &serde_json::Value) -> Vec<Risk> {
+    let is_misplaced = |label: &&str| {
+        spec["Labels"][label].is_null()
+            && !spec["TaskTemplate"]["ContainerSpec"]["Labels"][label].is_null()
+    };
+    let labels = [DISCARD_LABEL, DISPOSABLE_LABEL, OVERLAP_LABEL, STORAGE_LABEL].into_iter();
+    let to_risk = |label| Risk::LabelOnContainers { service: service.to_owned(), label };
+    labels.filter(is_misplaced).map(to_risk).collect()
 }
 
 fn changes_policy(update: SpecUpdate<'_>) -> bool {
@@ -97,7 +110,7 @@ fn major_version_with_data(update: SpecUpdate<'_>) -> Option<Risk> {
     major_version_risk(
         &update.document.name,
         images,
-        [&mounts_of(before), &mounts_of(update.after)],
+        [&Mount::all_in(before), &Mount::all_in(update.after)],
     )
 }
 

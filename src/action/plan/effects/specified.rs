@@ -3,7 +3,6 @@
 use serde_json::Value;
 use skep_cluster::{
     EndpointMode, Mode, Mount, Platform, Port, PublishMode, Resources, Service, spec::items,
-    volumes::Storage,
 };
 
 use crate::{plan::object::document::replicas, spec::image::image_of};
@@ -65,13 +64,14 @@ fn keeps_allocated_ports(service: &Service, after: &Value) -> bool {
         })
 }
 
-/// Like [`with_placement_of`], but also takes the image and the labels from `after`.
+/// Like [`with_placement_of`], but also takes the image, the mounts and the labels from `after`.
 pub(in crate::plan) fn with_spec(service: &Service, after: &Value) -> Service {
     let labels = after["Labels"].as_object().into_iter().flatten();
     let label =
         |(key, value): (&String, &Value)| Some((key.as_str().into(), value.as_str()?.into()));
     Service {
         image: image_of(after).unwrap_or_default().into(),
+        mounts: Mount::all_in(after),
         labels: labels.filter_map(label).collect(),
         ..with_placement_of(service, after)
     }
@@ -94,23 +94,4 @@ fn reserved(spec: &Value) -> Resources {
         }
     }
     reserved
-}
-
-pub(super) fn mounts_of(spec: &Value) -> Vec<Mount> {
-    items(&spec["TaskTemplate"]["ContainerSpec"]["Mounts"]).iter().map(mount).collect()
-}
-
-fn mount(spec: &Value) -> Mount {
-    let text = |value: &Value| value.as_str().unwrap_or_default().into();
-    let driver = &spec["VolumeOptions"]["DriverConfig"];
-    let option = |key: &str| driver["Options"][key].as_str().unwrap_or_default();
-    Mount {
-        kind: text(&spec["Type"]),
-        source: text(&spec["Source"]),
-        target: text(&spec["Target"]),
-        read_only: spec["ReadOnly"] == true,
-        driver: text(&driver["Name"]),
-        filesystem: option("type").to_ascii_lowercase().into(),
-        device: Storage::device(option("device"), option("o")).into(),
-    }
 }

@@ -6,6 +6,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use serde_json::Value;
 use skep_cluster::{
     Node, Platform, Service, Store,
+    hosts::PathKind,
     scheduling::{may_run, may_run_image, supports_platform},
     spec::{SpecFault, items, template_fingerprint},
 };
@@ -137,7 +138,8 @@ impl Startup<'_> {
                     continue;
                 }
                 prediction.query.add_path(&node.id, source);
-                if facts.get(&node.id).and_then(|facts| facts.paths.get(source)) == Some(&false) {
+                let found = facts.get(&node.id).and_then(|facts| facts.paths.get(source));
+                if found.is_some_and(|found| found.kind == PathKind::Missing) {
                     missing.push(node);
                 }
             }

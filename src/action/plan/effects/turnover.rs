@@ -1,21 +1,31 @@
-//! The checks that every plan shares if it stops, replaces, moves or starts tasks: which data the
-//! stopped tasks take with them, and whether the new tasks can get their image.
+//! The checks that every plan shares if it stops, replaces, moves or starts tasks: whether the
+//! service keeps its data, and whether the new tasks can get their image.
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use serde_json::Value;
 use skep_cluster::{
     Node, NodeId, Service, Store, Task,
-    hosts::{ContainerStorage, ImageNeed, NodeQuery, Pull},
+    hosts::{ImageNeed, NodeQuery, Pull},
     scheduling::may_run_image,
+    spec::items,
 };
 
-use super::{Prediction, running_tasks, volumes::pin_constraint};
+use super::{
+    Prediction, data, overlap::predict_overlap_of_eviction, running_tasks, volumes::pin_constraint,
+};
 use crate::plan::risk::{Risk, Starts};
 
 /// The tasks of one service that stop and start.
 pub(in crate::plan) struct Turnover<'a> {
-    /// The service, with the placement, image and labels that it has after the change.
+    /// The service, with the placement, image, mounts and labels that it has after the change.
     pub service: &'a Service,
+    /// The service before the change, unless it is new.
+    pub before: Option<&'a Service>,
+    pub placer: Placer,
+    pub rollout: RolloutOrder,
+    /// True if some replicas are removed on request, and the others keep running.
+    pub is_scale_down: bool,
     /// The running tasks that may stop.
     pub stopping: Vec<&'a Task>,
     pub starts: Option<Starts>,
@@ -25,23 +35,69 @@ pub(in crate::plan) struct Turnover<'a> {
     pub is_image_resolved: bool,
 }
 
+/// Who chooses the nodes of the tasks that take over the service's data.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::plan) enum Placer {
+    /// No such task starts.
+    Nobody,
+    Swarm,
+    /// skep starts the tasks where their data is, as it does after a transfer.
+    Skep,
+}
+
+/// The settings that decide which node the replacement of a task gets.
+#[derive(Clone, Copy, Default)]
+pub(in crate::plan) struct RolloutOrder {
+    pub starts_first: bool,
+    /// True if several tasks are replaced at once.
+    pub is_parallel: bool,
+    /// True if the spec has placement preferences, which override an even spread.
+    pub has_preferences: bool,
+}
+
+impl RolloutOrder {
+    /// Reads the order of a rollout that follows `policy` to the spec `after`.
+    pub(super) fn new(policy: &Value, after: &Value) -> Self {
+        Self {
+            starts_first: policy["Order"] == "start-first",
+            is_parallel: policy["Parallelism"].as_u64().is_some_and(|tasks| tasks != 1),
+            has_preferences: !items(&after["TaskTemplate"]["Placement"]["Preferences"]).is_empty(),
+        }
+    }
+}
+
 impl<'a> Turnover<'a> {
-    /// Describes a change that stops `tasks`, and replaces them if `starts` is set.
+    /// Describes a change that stops `stopping`, and has Swarm replace them if `starts` is set.
     pub fn new(service: &'a Service, stopping: Vec<&'a Task>, starts: Option<Starts>) -> Self {
-        Self { service, stopping, starts, vacated: None, is_image_resolved: false }
+        Self {
+            service,
+            before: Some(service),
+            placer: if starts == Some(Starts::Replacements) {
+                Placer::Swarm
+            } else {
+                Placer::Nobody
+            },
+            rollout: RolloutOrder::default(),
+            is_scale_down: false,
+            stopping,
+            starts,
+            vacated: None,
+            is_image_resolved: false,
+        }
+    }
+
+    /// Describes a transfer, which stops all tasks of `service` and starts them with their data.
+    pub fn of_transfer(service: &'a Service, store: &'a Store) -> Self {
+        let tasks = running_tasks(service, store);
+        Self { placer: Placer::Skep, ..Self::new(service, tasks, Some(Starts::Replacements)) }
     }
 
     /// Returns the risks, and the lookups that they depend on.
     pub fn assess(&self, store: &Store) -> Prediction {
-        let mut query = NodeQuery::default();
-        let with_data = self.service.mounts.iter().filter(|mount| mount.holds_data());
-        query.data_paths.extend(with_data.filter_map(|mount| mount.host_path()).map(Arc::from));
-
-        let mut risks = Vec::new();
-        risks.extend(self.unknown_label());
-        risks.extend(self.anonymous_volumes(store, &mut query));
-        risks.extend(self.image(store, &mut query));
-        Prediction { risks, query, ..Prediction::default() }
+        let mut prediction = data::assess(self, store);
+        prediction.risks.extend(self.unknown_label());
+        prediction.risks.extend(self.image(store, &mut prediction.query));
+        prediction
     }
 
     /// Returns a warning if tasks stop and the service's overlap label has no meaning.
@@ -51,37 +107,6 @@ impl<'a> Turnover<'a> {
         }
         let value = self.service.unknown_overlap_value()?.to_owned();
         Some(Risk::UnknownLabelValue { service: self.service.name.to_string(), value })
-    }
-
-    /// Returns a warning if the stopping tasks have data in anonymous volumes.
-    fn anonymous_volumes(&self, store: &Store, query: &mut NodeQuery) -> Option<Risk> {
-        if self.service.is_disposable() || self.service.mode.is_job() || self.service.is_one_off() {
-            return None;
-        }
-
-        // Only a container shows the image's `VOLUME` lines. One node is enough, and the manager's
-        // is already connected.
-        let nodes = self.stopping.iter().filter_map(|task| task.node.as_ref());
-        query
-            .nodes
-            .extend(nodes.min_by_key(|id| id.as_str() != &*store.info().manager_id).cloned());
-
-        let mut paths = BTreeSet::new();
-        for task in &self.stopping {
-            query.stopping.extend(task.container.clone());
-            let container = store.node_facts().container_of(task);
-            let is_empty = |path: &str| container.is_some_and(|c| c.is_volume_empty(path));
-            paths.extend(anonymous_volume_paths(task, container).filter(|path| !is_empty(path)));
-        }
-        if paths.is_empty() {
-            return None;
-        }
-
-        Some(Risk::AnonymousVolumeLost {
-            service: self.service.name.to_string(),
-            paths: paths.into_iter().map(str::to_owned).collect(),
-            is_only_copy: running_tasks(self.service, store).len() == 1,
-        })
     }
 
     /// Returns a warning if a new task may start on a node that can't get the image.
@@ -134,7 +159,10 @@ impl<'a> Turnover<'a> {
         }
 
         let containers = users.iter().filter_map(|task| task.container.clone()).collect();
-        query.images.insert(Arc::clone(&self.service.image), ImageNeed { nodes, containers });
+        let running_on = users.iter().filter_map(|task| task.node.clone()).collect();
+        query
+            .images
+            .insert(Arc::clone(&self.service.image), ImageNeed { nodes, running_on, containers });
     }
 
     /// Returns a warning if the image can't be pulled and some of the `candidates` lack it.
@@ -203,30 +231,18 @@ impl<'a> Turnover<'a> {
     }
 }
 
-/// Returns the paths of the anonymous volumes of `task`, from its spec and from its image.
-fn anonymous_volume_paths<'t>(
-    task: &'t Task,
-    container: Option<&'t ContainerStorage>,
-) -> impl Iterator<Item = &'t str> {
-    let mounts = || task.spec.mounts.iter();
-    let in_spec = mounts().filter(|mount| mount.is_anonymous_volume() && mount.holds_data());
-
-    let is_in_spec = move |path: &str| {
-        mounts().any(|mount| mount.target.trim_end_matches('/') == path.trim_end_matches('/'))
-    };
-    let mounted = container.into_iter().flat_map(|container| &container.volumes);
-    let in_image = mounted.map(|volume| &*volume.path).filter(move |path| !is_in_spec(path));
-    in_spec.map(|mount| &*mount.target).chain(in_image)
-}
-
 /// Returns the risks of replacing the tasks of `service` on `node` with tasks on other nodes.
 pub fn assess_handover(service: &Service, node: &NodeId, store: &Store) -> (Vec<Risk>, NodeQuery) {
     let mut stopping = running_tasks(service, store);
     stopping.retain(|task| task.node.as_ref() == Some(node));
     let starts = (!service.mode.is_global()).then_some(Starts::Replacements);
     let turnover = Turnover { vacated: Some(node), ..Turnover::new(service, stopping, starts) };
-    let Prediction { risks, query, .. } = turnover.assess(store);
-    (risks, query)
+
+    let mut prediction = turnover.assess(store);
+    if starts.is_some() {
+        prediction.absorb(predict_overlap_of_eviction(turnover.stopping, service, store));
+    }
+    (prediction.risks, prediction.query)
 }
 
 /// Returns the risks of replacing all tasks on `node` with tasks on other nodes.

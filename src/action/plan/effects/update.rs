@@ -119,7 +119,7 @@ impl<'a> SpecUpdate<'a> {
     }
 
     /// Returns the running tasks that compare to the new spec as `expected`.
-    fn find_tasks<'s>(
+    pub(super) fn find_tasks<'s>(
         self,
         expected: TaskMatch,
         service: &Service,

@@ -15,14 +15,14 @@ use super::{
 use crate::plan::{
     effects::Uptime,
     review::{OutlineLine, PlanOutline, RowChange, ServiceRow, Suggestion, outline::sort_rows},
-    risk::{Risk, Severity, Warning, notices},
+    risk::{Notation, Severity, Warning, notices},
 };
 
 impl MaintenancePlan {
     pub fn outline(&self, store: &Store) -> PlanOutline {
         let mut outline = PlanOutline {
             warnings: self.warnings(store),
-            losses: self.risks.iter().filter_map(Risk::loss).collect(),
+            losses: self.risks.iter().filter_map(|risk| risk.loss(Notation::Other)).collect(),
             not_checked: self.query.describe_gaps(store),
             suggestion: Suggestion::find(&self.risks),
             confirm: (!self.is_empty()).then(|| self.confirm.clone()),

@@ -208,14 +208,7 @@ impl MaintenancePlan {
         if prediction.is_dangerous() {
             plan.require_typed_confirmation();
         }
-        // Starting a replacement first avoids every risk except leaving bind-mounted files behind.
-        let is_about_files = |risk: &Risk| {
-            matches!(risk, Risk::BindMountsStay { .. } | Risk::BindMountMayMove { .. })
-        };
-        let for_all_tasks = predict_drain(node, |task: &Task| task.is_wanted(), store).risks;
         plan.risks = prediction.risks;
-        plan.risks.retain(|risk| !is_about_files(risk));
-        plan.risks.extend(for_all_tasks.into_iter().filter(is_about_files));
         plan.query = prediction.query;
         plan.assess_handovers(id, store);
         plan.churn = Churn::observe(plan.services.iter().map(|s| s.name.as_str()), store);

@@ -25,8 +25,8 @@ fn find_obstacle(service: &Service, store: &Store) -> (Option<Obstacle>, NodeQue
     };
     let (risks, query) = assess_handover(service, node, store);
     let obstacle = risks.into_iter().find_map(|risk| match risk {
-        Risk::AnonymousVolumeLost { paths, .. } => {
-            Some(Obstacle::AnonymousVolume(paths.join(", ").into()))
+        Risk::DataLeft(loss) if !loss.is_move() => {
+            Some(Obstacle::AnonymousVolume(loss.paths.join(", ").into()))
         }
         Risk::ImageUnavailable { nodes, .. } => Some(Obstacle::ImageMissing(nodes)),
         _ => None,

@@ -26,16 +26,9 @@ impl Risk {
                 Consequence::Downtime
             }
 
-            Self::VolumeMayMove { .. }
-            | Self::BindMountMayMove { .. }
-            | Self::EarlierCopyUsed { .. }
-            | Self::VolumeGone { .. }
-            | Self::VolumeUnmounted { .. }
-            | Self::VolumeExistsElsewhere { .. }
-            | Self::PinRemoved { .. }
+            Self::DataLeft(_)
             | Self::SecondServer { .. }
-            | Self::CopiesOverlap { mount: Some(_), .. }
-            | Self::AnonymousVolumeLost { .. } => {
+            | Self::CopiesOverlap { mount: Some(_), .. } => {
                 return (self.severity() == Severity::Danger).then_some(Consequence::DataLoss);
             }
 
@@ -86,6 +79,9 @@ impl Risk {
             | Self::JobScaledToZero
             | Self::MovableWithData { .. }
             | Self::VolumeSplit { .. }
+            | Self::VolumeGone { .. }
+            | Self::StopsFirst { .. }
+            | Self::LabelOnContainers { .. }
             | Self::UnknownLabelValue { .. }
             | Self::DataNodeRecorded { .. }
             | Self::StartPins { .. }
@@ -93,7 +89,6 @@ impl Risk {
             | Self::PausedNodesKeepOldSpec { .. }
             | Self::ActivationReplacesTasks { .. }
             | Self::TagMoved { .. }
-            | Self::BindMountsStay { .. }
             | Self::PortsNotApplied { .. }
             | Self::Unschedulable(_)
             | Self::NoCapacityForStartFirst(_)
@@ -132,6 +127,9 @@ impl Risk {
             | Self::EvenManagerCount(_)
             | Self::NoFaultTolerance { .. }
             | Self::LeaderElection
+            | Self::LastEligibleNode { .. }
+            | Self::DataStaysOnNode { .. }
+            | Self::NodeLabelsDeleted { .. }
             | Self::NodeMayBeRunning(_)
             | Self::ConnectionMoves { .. }
             | Self::ConnectionLost { .. } => return None,

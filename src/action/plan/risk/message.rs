@@ -5,7 +5,7 @@ use std::fmt;
 use skep_base::text::{format_bytes, format_duration_exact, name_list, pluralize};
 use skep_cluster::{RegistryError, UpdateState};
 
-use super::{Impact, OnFailure, OverlapCause, OwnLogin, Risk, SHORT_DIGEST_LEN, Starts, Warning};
+use super::{Advice, Impact, OnFailure, OwnLogin, Risk, SHORT_DIGEST_LEN, Starts, Warning};
 use crate::plan::object::command::quote_arg;
 
 impl fmt::Display for Warning {
@@ -92,59 +92,19 @@ impl Risk {
             Self::DownUntilStarted => "A stopped service is down until you start it.".into(),
             Self::NextRunCanceled => "The next scheduled run will not start.".into(),
             Self::JobScaledToZero => "The job will not run any tasks.".into(),
-            Self::VolumeMayMove { service, volume, pin, other_copies, is_movable } => {
-                let hint = match pin {
-                    Some(pin) => format!(" Pin it with {pin}."),
-                    None if other_copies.is_empty() && *is_movable => {
-                        " To take the data along, use 'skep service move'.".to_owned()
-                    }
-                    None if other_copies.is_empty() => {
-                        " Constrain it to the nodes with its data ('skep volume ls').".to_owned()
-                    }
-                    None => format!(
-                        " Its data may be on {}, where it ran before. Pin it to the node with the \
-                         data.",
-                        list(other_copies)
-                    ),
-                };
-                format!(
-                    "{service} uses the local volume {volume} and starts empty if it moves.{hint}"
-                )
+            Self::DataLeft(_) | Self::SecondServer { .. } | Self::CopiesOverlap { .. } => {
+                let (harm, advice) = self.harm_and_advice().unwrap_or_default();
+                let sentences = [harm].into_iter().chain(advice.first().map(Advice::summary));
+                Vec::from_iter(sentences).join(" ")
             }
-            Self::BindMountMayMove { service, path, empty_on, pin } if empty_on.is_empty() => {
-                let hint = match pin {
-                    Some(pin) => format!("Pin it with {pin}."),
-                    None => "Keep it on the node with its files.".to_owned(),
-                };
-                format!(
-                    "{service} may start without its files in {path} if it moves. {hint} For shared \
-                     storage, add the label skep.storage=shared."
-                )
-            }
-            Self::BindMountMayMove { service, path, empty_on, pin } => format!(
-                "{service} starts without its files if it moves, because {path} is empty on {}. {}",
-                list(empty_on),
-                pin.as_ref()
-                    .map_or("Copy the files first.".into(), |pin| format!("Pin it with {pin}."))
-            ),
-            Self::EarlierCopyUsed { service, volume, node } => format!(
-                "{service} returns to its earlier data in {volume} on {node}. Writes made since \
-                 then stay behind. To take them along, use 'skep service move'."
+            Self::StopsFirst { service, grace } => format!(
+                "skep stops {service} before the update and waits up to {}, because Swarm would \
+                 start the new task after a minute.",
+                format_duration_exact(*grace)
             ),
             Self::VolumeGone { service, volume } => format!(
                 "{service} starts empty, because its node lacks the volume {volume}. Pin it to a \
                  node that has the data ('skep volume ls'), or restore a backup first."
-            ),
-            Self::VolumeUnmounted { service, volume, path } => format!(
-                "{service} no longer finds its data in {path}. The data stays in the volume \
-                 {volume}. To use it, keep that mount."
-            ),
-            Self::VolumeExistsElsewhere { service, volume, nodes, pin } => format!(
-                "{service} may start empty, because the local volume {volume} exists only on {}. {}",
-                list(nodes),
-                pin.as_ref().map_or("Pin it to the node with its data.".into(), |pin| format!(
-                    "Pin it with {pin}."
-                ))
             ),
             Self::VolumeSplit { service, volume, others, pin } => format!(
                 "{service} and {} get separate copies of the local volume {volume} on different \
@@ -154,16 +114,12 @@ impl Risk {
                     "Pin {service} with {pin}."
                 ))
             ),
-            Self::SecondServer { service, other, mount } => format!(
-                "{service} and {other} may write to {mount} at once and corrupt it. Stop {other} \
-                 first."
-            ),
             Self::UnknownLabelValue { service, value } => format!(
                 "The label skep.overlap={value} of {service} is ignored. Use never or allow."
             ),
-            Self::PinRemoved { service, volume, pin } => format!(
-                "{service} loses its pin to the local volume {volume}, and starts empty if it \
-                 moves. Keep the constraint {pin}."
+            Self::LabelOnContainers { service, label } => format!(
+                "The label {label} of {service} is ignored, because it is a container label. Move \
+                 it from labels to deploy.labels."
             ),
             Self::DataNodeRecorded { service, volume, node } => {
                 format!("The volume {volume} is on {node}. A start pins {service} to that node.")
@@ -171,26 +127,6 @@ impl Risk {
             Self::StartPins { service, pin } => {
                 format!("{service} is pinned to the node with its data ({pin}).")
             }
-            Self::CopiesOverlap { service, mount, cause } => {
-                let consequence = match mount {
-                    Some(path) if path.starts_with('/') => {
-                        format!("write to {path} at once and corrupt it")
-                    }
-                    Some(volume) => format!("write to the volume {volume} at once and corrupt it"),
-                    None => "run at once, despite skep.overlap=never".to_owned(),
-                };
-                let advice = match cause {
-                    OverlapCause::StartFirst => "Change the order from start-first to stop-first.",
-                    OverlapCause::SlowStop => "Swarm waits only 60s for the old task to stop.",
-                    OverlapCause::ScaleUp => "If that is safe, add the label skep.overlap=allow.",
-                };
-                format!("Two copies of {service} may {consequence}. {advice}")
-            }
-            Self::AnonymousVolumeLost { service, paths, .. } => format!(
-                "{service} loses its data in {}. An anonymous volume does not outlast its task. \
-                 Save the data with 'skep cp', and use a named volume.",
-                list(paths)
-            ),
             Self::ImageUnavailable {
                 service, image, nodes, reason, starts, has_digest, ..
             } => {
@@ -220,11 +156,6 @@ impl Risk {
             Self::MajorVersionChanges { service, from, to, data } => format!(
                 "{service} goes back to major version {to}, which may reject the data that {from} \
                  has written to {data}."
-            ),
-            Self::BindMountsStay { services } => format!(
-                "Tasks of {} may move without their bind-mounted files, unless those are on shared \
-                 storage.",
-                list(services)
             ),
             Self::PortsNotApplied { tasks } => format!(
                 "{} the old ports. Docker skips port changes after a placement change. Force an \
@@ -449,6 +380,16 @@ impl Risk {
             Self::NodeMayBeRunning(state) => format!(
                 "The node is {state}. If it is still running, its tasks will be duplicated. Wait \
                  until it is down."
+            ),
+            Self::LastEligibleNode { services } => {
+                format!("No other node meets the constraints of {}.", list(services))
+            }
+            Self::DataStaysOnNode { places } => {
+                format!("The data in {} stays on the node's disk.", list(places))
+            }
+            Self::NodeLabelsDeleted { labels } => format!(
+                "The node's labels are deleted: {}. Add them again if the host rejoins.",
+                labels.join(", ")
             ),
             Self::ConnectionMoves { to } => format!(
                 "skep is connected to this manager and will switch to {}.",

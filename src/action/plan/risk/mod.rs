@@ -3,6 +3,7 @@
 //! A warning is a typed value. Safety checks use its [`Severity`] and its [`WarningKey`], so the
 //! text in the `Display` implementations can change freely.
 
+mod advice;
 mod causes;
 mod consequence;
 mod loss;
@@ -25,9 +26,10 @@ use skep_cluster::{
 
 pub(super) use self::notices::notices;
 pub use self::{
+    advice::{Addition, Advice, Notation},
     causes::{NewFault, OverlapCause, Starts},
     consequence::Consequence,
-    loss::{Loss, Waiver},
+    loss::{DataLoss, Loss, LossCause},
     shortage::Shortage,
 };
 use crate::spec::{Adjustment, RejectedValue, VolumeChange};
@@ -188,40 +190,11 @@ pub enum Risk {
     MovableWithData {
         service: String,
     },
-    /// A replacement task may start on a node that does not have the volume's data.
-    VolumeMayMove {
-        service: String,
-        volume: String,
-        /// The constraint that would keep the service with its data, if there is one.
-        pin: Option<String>,
-        /// The other nodes on which earlier tasks used the volume.
-        other_copies: Vec<String>,
-        /// True if the service has exactly one replica, as a move with its data requires.
-        is_movable: bool,
-    },
-    /// The task can only start on `node`, where an earlier task used the local volume.
-    EarlierCopyUsed {
-        service: String,
-        volume: String,
-        node: String,
-    },
+    DataLeft(Box<DataLoss>),
     /// A stopped service starts on a node that doesn't have its local volume.
     VolumeGone {
         service: String,
         volume: String,
-    },
-    /// A service no longer has the volume with its data at `path`.
-    VolumeUnmounted {
-        service: String,
-        volume: String,
-        path: String,
-    },
-    /// A service gets a volume that exists only on `nodes`, and may start on another node.
-    VolumeExistsElsewhere {
-        service: String,
-        volume: String,
-        nodes: Vec<String>,
-        pin: Option<String>,
     },
     /// A service shares a local volume with `others`, and may run on a different node.
     VolumeSplit {
@@ -236,17 +209,17 @@ pub enum Risk {
         service: String,
         other: String,
         mount: String,
+        advice: Vec<Advice>,
     },
     /// The label `skep.overlap` has a value that skep ignores.
     UnknownLabelValue {
         service: String,
         value: String,
     },
-    /// The change removes the constraint that ties a service to its data.
-    PinRemoved {
+    /// One of skep's labels is set on the containers, where skep doesn't look for it.
+    LabelOnContainers {
         service: String,
-        volume: String,
-        pin: String,
+        label: &'static str,
     },
     /// A stop records the node that has the service's local volume.
     DataNodeRecorded {
@@ -265,13 +238,13 @@ pub enum Risk {
         /// The volume or host path that both write to, or `None` if only a label forbids it.
         mount: Option<String>,
         cause: OverlapCause,
+        advice: Vec<Advice>,
     },
-    /// Stopped tasks take the data in their anonymous volumes with them.
-    AnonymousVolumeLost {
+    /// skep stops a service and waits for its task before the update, because Swarm would not wait
+    /// for the whole `grace` period.
+    StopsFirst {
         service: String,
-        paths: Vec<String>,
-        /// True if the service has no other replica that could hold the data.
-        is_only_copy: bool,
+        grace: Duration,
     },
     /// Nodes that may get a new task lack its image and can't pull it.
     ImageUnavailable {
@@ -298,19 +271,6 @@ pub enum Risk {
         image: String,
         /// The ID of the image that the earlier tasks ran, if a node still has it.
         earlier_build: Option<String>,
-    },
-    /// Tasks may restart on another node, which has their bind-mounted files only if the path
-    /// is on shared storage.
-    BindMountsStay {
-        services: Vec<String>,
-    },
-    /// A task may start on a node without the files that its predecessor had to itself in `path`.
-    BindMountMayMove {
-        service: String,
-        path: String,
-        /// The nodes on which the directory is known to be empty.
-        empty_on: Vec<String>,
-        pin: Option<String>,
     },
     /// Running tasks keep their old ports. The orchestrator does not replace a task that differs
     /// from the spec only in its placement, even if the ports changed too.
@@ -494,6 +454,18 @@ pub enum Risk {
     },
     LeaderElection,
     NodeMayBeRunning(NodeState),
+    /// No other node meets the constraints of these services.
+    LastEligibleNode {
+        services: Vec<String>,
+    },
+    /// These local volumes and host paths stay on a node that is removed.
+    DataStaysOnNode {
+        places: Vec<String>,
+    },
+    /// The removal of a node deletes these labels, as `KEY=VALUE`.
+    NodeLabelsDeleted {
+        labels: Vec<String>,
+    },
     /// skep is connected to the manager that is demoted, and will use another one.
     ConnectionMoves {
         to: Option<String>,
@@ -541,8 +513,7 @@ impl Warning {
         match &self.risk {
             Risk::Evicted { services, .. }
             | Risk::ConstraintsViolated { services }
-            | Risk::ActivationReplacesTasks { services }
-            | Risk::BindMountsStay { services } => {
+            | Risk::ActivationReplacesTasks { services } => {
                 services.iter().map(|service| key(Some(service))).collect()
             }
             Risk::Miswired(new) => vec![key(Some(&new.fault.service_name.to_string()))],
@@ -557,26 +528,22 @@ impl Risk {
     #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     pub fn service(&self) -> Option<&String> {
         match self {
-            Self::VolumeMayMove { service, .. }
-            | Self::EarlierCopyUsed { service, .. }
+            Self::DataLeft(loss) => Some(&loss.service),
+            Self::StopsFirst { service, .. }
+            | Self::LabelOnContainers { service, .. }
             | Self::VolumeGone { service, .. }
             | Self::MovableWithData { service }
             | Self::FaultInSpec { service, .. }
             | Self::ValueRejected { service, .. }
             | Self::BindSourceMissing { service, .. }
-            | Self::BindMountMayMove { service, .. }
             | Self::ImageForOtherPlatform { service, .. }
             | Self::MemoryLimitTooLow { service, .. }
-            | Self::PinRemoved { service, .. }
             | Self::UnknownLabelValue { service, .. }
-            | Self::VolumeUnmounted { service, .. }
-            | Self::VolumeExistsElsewhere { service, .. }
             | Self::VolumeSplit { service, .. }
             | Self::SecondServer { service, .. }
             | Self::DataNodeRecorded { service, .. }
             | Self::StartPins { service, .. }
             | Self::CopiesOverlap { service, .. }
-            | Self::AnonymousVolumeLost { service, .. }
             | Self::ImageUnavailable { service, .. }
             | Self::TagMoved { service, .. }
             | Self::MajorVersionChanges { service, .. }
@@ -598,7 +565,6 @@ impl Risk {
             | Self::DownUntilStarted
             | Self::NextRunCanceled
             | Self::JobScaledToZero
-            | Self::BindMountsStay { .. }
             | Self::PortsNotApplied { .. }
             | Self::ActivationReplacesTasks { .. }
             | Self::Unschedulable(_)
@@ -647,6 +613,9 @@ impl Risk {
             | Self::EvenManagerCount(_)
             | Self::NoFaultTolerance { .. }
             | Self::LeaderElection
+            | Self::LastEligibleNode { .. }
+            | Self::DataStaysOnNode { .. }
+            | Self::NodeLabelsDeleted { .. }
             | Self::NodeMayBeRunning(_)
             | Self::ConnectionMoves { .. }
             | Self::ConnectionLost { .. } => None,

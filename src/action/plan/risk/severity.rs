@@ -1,31 +1,31 @@
 //! Decides how much attention each risk needs.
 
-use super::{Impact, OverlapCause, OwnLogin, Risk, Severity, Starts};
+use super::{Impact, LossCause, OwnLogin, Risk, Severity, Starts};
 
 impl Risk {
     #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
     pub fn severity(&self) -> Severity {
         match self {
-            Self::CopiesOverlap { cause: OverlapCause::SlowStop, .. }
-            | Self::ImageUnavailable { starts: Starts::Additions, .. }
+            Self::DataLeft(loss) => match loss.cause {
+                LossCause::ScaledDown | LossCause::NotPinnedYet => Severity::Caution,
+                LossCause::Anonymous
+                | LossCause::Unmounted
+                | LossCause::MayMove
+                | LossCause::Moves => Severity::Danger,
+            },
+
+            Self::ImageUnavailable { starts: Starts::Additions, .. }
             | Self::TagMoved { earlier_build: None, .. }
             | Self::UnknownLabelValue { .. }
-            | Self::AnonymousVolumeLost { is_only_copy: false, .. } => Severity::Caution,
+            | Self::LabelOnContainers { .. }
+            | Self::VolumeGone { .. } => Severity::Caution,
 
             Self::AllReplicasStop
             | Self::CopiesOverlap { .. }
             | Self::ImageUnavailable { .. }
             | Self::TagMoved { .. }
-            | Self::PinRemoved { .. }
-            | Self::AnonymousVolumeLost { .. }
-            | Self::VolumeUnmounted { .. }
-            | Self::VolumeExistsElsewhere { .. }
             | Self::SecondServer { .. }
             | Self::DownUntilStarted
-            | Self::VolumeMayMove { .. }
-            | Self::BindMountMayMove { .. }
-            | Self::EarlierCopyUsed { .. }
-            | Self::VolumeGone { .. }
             | Self::UpdateCausesOutage
             | Self::ResumesPausedUpdate { .. }
             | Self::ImageFailedBefore { .. }
@@ -52,7 +52,6 @@ impl Risk {
             | Self::ValueRejected { .. }
             | Self::ImageForOtherPlatform { .. }
             | Self::MemoryLimitTooLow { .. }
-            | Self::BindMountsStay { .. }
             | Self::PortsNotApplied { .. }
             | Self::NextRunCanceled
             | Self::JobScaledToZero
@@ -78,10 +77,14 @@ impl Risk {
             | Self::ManagerNeededForQuorum { .. }
             | Self::EvenManagerCount(_)
             | Self::LeaderElection
+            | Self::LastEligibleNode { .. }
+            | Self::DataStaysOnNode { .. }
+            | Self::NodeLabelsDeleted { .. }
             | Self::NodeMayBeRunning(_) => Severity::Caution,
 
             Self::DataNodeRecorded { .. }
             | Self::StartPins { .. }
+            | Self::StopsFirst { .. }
             | Self::MajorVersionChanges { .. }
             | Self::PausedNodesKeepOldSpec { .. }
             | Self::ActivationReplacesTasks { .. }

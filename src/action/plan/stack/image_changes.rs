@@ -58,9 +58,9 @@ pub(super) fn restart_for_digest(change: &StackChange, store: &Store) -> Option<
 /// Returns whether the container of `task` has the image `pinned`, or `None` if it was not read.
 fn runs_image(task: &Task, pinned: &str, store: &Store) -> Option<bool> {
     let facts = store.node_facts();
-    let container = facts.container_of(task)?;
+    let image_id = facts.image_id_of(task)?;
     let stored = facts.nodes.get(task.node.as_ref()?)?.image(pinned);
-    Some(stored.is_some_and(|image| image.id == container.image_id))
+    Some(stored.is_some_and(|image| image.id == *image_id))
 }
 
 impl StackPlan {

@@ -7,10 +7,13 @@ use super::{StackChange, StackPlan, StackWarning};
 use crate::{
     plan::{
         object::document::runs_no_tasks,
-        risk::{Loss, Waiver},
+        risk::{Loss, Notation},
     },
     spec::StackObject,
 };
+
+const ALLOW_EMPTY_VALUE: &str = "If the value should be empty, write ${VAR:-} in the file.";
+const ALLOW_DEFAULT: &str = "If the default is intended, set the variable to it.";
 
 impl StackPlan {
     pub(super) fn losses(&self) -> Vec<Loss> {
@@ -19,10 +22,10 @@ impl StackPlan {
             if let StackWarning::PortOnAllAddresses { port } = warning
                 && self.opens_port(port)
             {
-                losses.push(Loss { message: warning.to_string(), waiver: None });
+                losses.push(Loss::new(warning.to_string()));
             }
         }
-        losses.extend(self.changes.iter().flat_map(StackChange::losses));
+        losses.extend(self.changes.iter().flat_map(|change| change.losses(self.is_rollback)));
         losses
     }
 
@@ -38,7 +41,7 @@ impl StackPlan {
 }
 
 impl StackChange {
-    fn losses(&self) -> Vec<Loss> {
+    fn losses(&self, is_rollback: bool) -> Vec<Loss> {
         // The user has asked for a removal or a stop, along with its effect on the service's data.
         let is_stop = runs_no_tasks(&self.after);
 
@@ -46,14 +49,18 @@ impl StackChange {
         for warning in &self.warnings {
             if let StackWarning::ValueEmptied(value) = warning {
                 let message = format!("{}: {value}", self.name);
-                losses.push(Loss { message, waiver: Some(Waiver::EmptyDefault) });
+                losses.push(Loss { message, advice: vec![ALLOW_EMPTY_VALUE.into()] });
             } else if let StackWarning::ValueDefaulted(value) = warning
                 && value.replaces_secret
             {
                 let message = format!("{}: {value}", self.name);
-                losses.push(Loss { message, waiver: Some(Waiver::SetVariable) });
-            } else if !is_stop {
-                losses.extend(warning.risk().and_then(|risk| risk.loss()));
+                losses.push(Loss { message, advice: vec![ALLOW_DEFAULT.into()] });
+            } else if let Some(risk) = warning.risk() {
+                let is_requested =
+                    is_stop && risk.follows_from_stopping() || is_rollback && risk.is_about_data();
+                if !is_requested {
+                    losses.extend(risk.loss(Notation::Compose));
+                }
             }
         }
         losses

@@ -175,6 +175,7 @@ pub struct StackPlan {
     monitor: Option<Duration>,
     /// Whether the plan counts as a deploy. This is false if it only restores update policies.
     is_deploy: bool,
+    is_rollback: bool,
     /// Whether the plan creates or rotates one secret or config, or undoes that.
     is_standalone: bool,
     /// Whether the services of each round must converge before the next write is sent.
@@ -211,6 +212,7 @@ impl StackPlan {
             private_values: recording.private_values.clone(),
             checks_secrets: false,
             monitor: recording.watch,
+            is_rollback: recording.is_rollback,
             is_deploy: !recording.restores_policies && !recording.is_standalone,
             is_standalone: recording.is_standalone,
             is_one_at_a_time: recording.is_standalone && !recording.is_rollback,

@@ -122,7 +122,8 @@ pub(super) fn plan_service(
         let from = mode_of(&change.before);
         let to = mode_of(&change.after);
         change.warnings.push(StackWarning::ModeChange { from, to });
-        change.add_risks(assess_removal(&id.as_str().into(), store));
+        // The prediction for the new service already has the risks to the data.
+        change.uptime = change.uptime.min(assess_removal(&id.as_str().into(), store).uptime);
         let replaced = store.service(&id.as_str().into()).map_or(Uptime::DownBriefly, |service| {
             Uptime::until_replaced(&with_spec(service, &change.after), &change.after, store)
         });

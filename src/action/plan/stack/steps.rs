@@ -24,6 +24,7 @@ use crate::{
             command::{quote_arg, update_command},
         },
         review::{ApprovalError, Confirmation, StackAction},
+        risk::Risk,
     },
     spec::{StackObject, mask_text},
 };
@@ -202,6 +203,10 @@ impl StackPlan {
             command,
             evictions: Vec::new(),
             is_migration: change.is_migration,
+            stops_first: change
+                .warnings
+                .iter()
+                .any(|w| matches!(w.risk(), Some(Risk::StopsFirst { .. }))),
             needed_by: change.needed_by.clone(),
             private_values: self.private_values.clone(),
         }

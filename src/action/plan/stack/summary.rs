@@ -29,6 +29,7 @@ impl StackPlan {
             blockers: self.blockers.iter().map(blocker).collect(),
             warnings: self.notices(),
             losses: self.losses(),
+            losses_if_detached: self.risks().filter_map(Risk::loss_if_detached).collect(),
             not_checked: self.not_checked.clone(),
             services: self.rows.clone(),
             suggestion: Suggestion::find(self.risks()),

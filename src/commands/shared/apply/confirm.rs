@@ -1,9 +1,6 @@
 //! Shows a plan, and decides from the flags and the user's answer whether it is applied.
 
-use std::{
-    collections::BTreeSet,
-    io::{BufRead, IsTerminal, Write},
-};
+use std::io::{BufRead, IsTerminal, Write};
 
 use anyhow::{Context, Result, anyhow, bail};
 use rustix::termios::{QueueSelector, tcflush};
@@ -16,11 +13,8 @@ use skep_engine::connect::ClusterTarget;
 use super::{NOT_APPLIED, plan_text, print_plan};
 use crate::shared::{
     args::ConfirmArgs,
-    error::{FAILED, WithExitCode},
+    error::{ErrorWithDetails, FAILED, WithExitCode},
 };
-
-/// The maximum number of losses in an error message.
-const MAX_DESCRIBED_LOSSES: usize = 3;
 
 /// Where a plan is printed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -113,7 +107,13 @@ impl Reviewer {
             FailOn::Never => return Ok(()),
         };
         if !outline.losses.is_empty() {
-            bail!("{} (--fail-on {name}): {}", self.refusal, describe_losses(&outline.losses));
+            let heading = format!(
+                "{} (--fail-on {name}). To accept a loss, pass --fail-on never.",
+                self.refusal
+            );
+            return Err(
+                ErrorWithDetails { heading, lines: describe_losses(&outline.losses) }.into()
+            );
         }
 
         let (severity, worst) = outline.worst_warning();
@@ -124,19 +124,21 @@ impl Reviewer {
     }
 }
 
-/// Describes `losses` and how to avoid them, and then how to accept them.
-fn describe_losses(losses: &[Loss]) -> String {
-    let mut sentences = Vec::from_iter(losses.iter().map(|loss| loss.message.clone()));
-    sentences.dedup();
-    if sentences.len() > MAX_DESCRIBED_LOSSES {
-        let more = sentences.split_off(MAX_DESCRIBED_LOSSES).len();
-        sentences.push(format!("The plan lists {more} more."));
-    }
+/// Returns a line for each loss, followed by the way to avoid it.
+fn describe_losses(losses: &[Loss]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (index, loss) in losses.iter().enumerate() {
+        if losses[..index].contains(loss) {
+            continue;
+        }
+        lines.push(format!("  {}", loss.message));
 
-    let waivers = BTreeSet::from_iter(losses.iter().filter_map(|loss| loss.waiver));
-    sentences.extend(waivers.into_iter().map(|waiver| waiver.advice().to_owned()));
-    sentences.push("To go ahead anyway, pass --fail-on never.".to_owned());
-    sentences.join(" ")
+        // Advice that several losses share follows the last of them.
+        if losses.get(index + 1).is_none_or(|next| next == loss || next.advice != loss.advice) {
+            lines.extend(loss.advice.iter().map(|advice| format!("    {advice}")));
+        }
+    }
+    lines
 }
 
 /// Prompts for confirmation on the terminal.

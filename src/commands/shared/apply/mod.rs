@@ -297,7 +297,10 @@ impl<'cx> PlanApplier<'cx> {
             return Err(anyhow!(reason)).exit_code(USAGE);
         }
         let outline = self.session.evaluate(|store| printable_outline(operation, store));
-        let Some(outline) = self.signals.or_exit(outline).await?? else { return Ok(false) };
+        let Some(mut outline) = self.signals.or_exit(outline).await?? else { return Ok(false) };
+        if self.wait.detach {
+            outline.losses.append(&mut outline.losses_if_detached);
+        }
         if let Some(revision) = operation.revision() {
             print_notices(&[format!("{revision} New plan:")]);
         }

@@ -39,7 +39,7 @@ use crate::connect::{
 };
 
 /// Timeout for a non-interactive login.
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(12);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(20);
 const PROMPT_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long a connection without keepalives has to show that it is alive. With the wait for a late
 /// response, that adds up to about the 12 seconds after which keepalives end a connection.

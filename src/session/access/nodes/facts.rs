@@ -13,59 +13,41 @@ use skep_cluster::{
     usage::Metric,
 };
 use skep_engine::Engine;
+use skep_state::SeenImages;
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    NodeEngines, sockets::read_sockets, storage::MAX_CONCURRENT_NODES, survey::survey_nodes,
+    NodeEngines, anonymous_volumes::read_anonymous_volumes, sockets::read_sockets,
+    storage::MAX_CONCURRENT_NODES, survey::survey_nodes,
 };
 
 /// The time allowed for reading the nodes, and again for the registry lookups.
-const TIMEOUT: Duration = Duration::from_secs(4);
-/// The time allowed for reading the nodes if a task may leave files behind. A node that responds too
-/// late can't show that its directory is shared, so this covers a slow login too.
-const DATA_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(4);
+/// The time allowed for reading a node if a loss of data depends on it. This covers a slow login.
+pub(super) const DATA_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs `query`. Each image is looked up in its registry at most once, and only if a node lacks it,
 /// because a lookup counts against Docker Hub's pull limit.
-pub async fn read_node_facts(engines: NodeEngines, query: NodeQuery) -> NodeFacts {
-    let unreachable = find_unreachable(&engines.on_request(), query.required).await;
+pub async fn read_node_facts(
+    engines: NodeEngines,
+    query: NodeQuery,
+    seen: SeenImages,
+) -> NodeFacts {
+    let unreachable = find_unreachable(&engines.on_request(), query.required.clone()).await;
     // A plan can do without the other facts, but must not guess where data is.
-    let survey = query.survey.unwrap_or_default();
+    let survey = query.survey.clone().unwrap_or_default();
     engines.on_request().log_in(&survey.nodes).await;
     let surveys = survey_nodes(&engines.on_request(), survey).await;
-    let sockets = read_sockets(engines.clone(), query.sockets, false).await;
-    let timeout = if query.data_paths.is_empty() { TIMEOUT } else { DATA_TIMEOUT };
-    let deadline = Instant::now() + timeout;
-    let read = |node: NodeId| {
-        let engines = engines.clone();
-        let mut paths = query.paths.get(&node).cloned().unwrap_or_default();
-        paths.extend(query.data_paths.iter().cloned());
-        let images = query.inspections.get(&node).cloned().unwrap_or_default();
-        let containers = query.memory.get(&node).cloned().unwrap_or_default();
-        let stopping = &query.stopping;
-        async move {
-            let engine = timeout_at(deadline, engines.engine(&node)).await.ok()?.ok()?;
-            let (contents, paths, memory) = tokio::join!(
-                timeout_at(deadline, engine.contents()),
-                timeout_at(deadline, engine.check_paths(&paths)),
-                read_memory(&engine, containers, deadline)
-            );
-            let mut contents = contents.ok()?.ok()?;
-            let paths = paths.unwrap_or_default();
-            contents.paths = paths.exists;
-            contents.shared_paths = paths.shared;
-            contents.empty_paths = paths.empty;
-            contents.memory = memory;
-            let _ =
-                timeout_at(deadline, find_empty_volumes(&engine, stopping, &mut contents)).await;
-            let _ = timeout_at(deadline, inspect_images(&engine, images, &mut contents)).await;
-            Some((node, contents))
-        }
-    };
-    let reads = stream::iter(query.nodes.into_iter().take(NodeQuery::MAX_NODES)).map(read);
-    let nodes: Vec<_> = reads.buffer_unordered(MAX_CONCURRENT_NODES).collect().await;
+    let sockets = read_sockets(engines.clone(), query.sockets.clone(), false).await;
+
+    let (nodes, (image_volumes, anonymous_volumes)) = tokio::join!(
+        read_nodes(&engines, &query),
+        Box::pin(read_anonymous_volumes(&engines, &query.stopping, seen))
+    );
     let mut facts = NodeFacts {
-        nodes: nodes.into_iter().flatten().collect(),
+        nodes,
+        image_volumes,
+        anonymous_volumes,
         unreachable,
         surveys,
         sockets,
@@ -83,6 +65,57 @@ pub async fn read_node_facts(engines: NodeEngines, query: NodeQuery) -> NodeFact
     }
     facts.pulls = stream::iter(lookups).buffer_unordered(MAX_CONCURRENT_NODES).collect().await;
     facts
+}
+
+/// Reads the nodes of `query`, and first those that a loss depends on.
+async fn read_nodes(engines: &NodeEngines, query: &NodeQuery) -> BTreeMap<NodeId, NodeContents> {
+    let is_decisive = |node: &NodeId| query.data.get(node).is_some_and(|data| data.is_decisive);
+    let all = BTreeSet::from_iter(query.data.keys().chain(&query.nodes));
+    let (decisive, others): (Vec<&NodeId>, Vec<_>) = all.into_iter().partition(|n| is_decisive(n));
+
+    let started_at = Instant::now();
+    let mut reads = Vec::new();
+    for (nodes, timeout) in [(decisive, DATA_TIMEOUT), (others, TIMEOUT)] {
+        for node in nodes.into_iter().take(NodeQuery::MAX_NODES) {
+            reads.push(read_node(engines, node, query, started_at + timeout));
+        }
+    }
+    let nodes: Vec<_> = stream::iter(reads).buffer_unordered(MAX_CONCURRENT_NODES).collect().await;
+    nodes.into_iter().flatten().collect()
+}
+
+/// Runs the lookups that `query` has for `node`, as far as they finish before `deadline`.
+async fn read_node(
+    engines: &NodeEngines,
+    node: &NodeId,
+    query: &NodeQuery,
+    deadline: Instant,
+) -> Option<(NodeId, NodeContents)> {
+    let data = query.data.get(node).cloned().unwrap_or_default();
+    let mut paths = query.paths.get(node).cloned().unwrap_or_default();
+    paths.extend(data.paths);
+    let containers = query.memory.get(node).cloned().unwrap_or_default();
+
+    let engine = timeout_at(deadline, engines.engine(node)).await.ok()?.ok()?;
+    let (contents, paths, memory) = tokio::join!(
+        timeout_at(deadline, engine.contents()),
+        timeout_at(deadline, engine.check_paths(&paths)),
+        read_memory(&engine, containers, deadline)
+    );
+    let mut contents = contents.ok()?.ok()?;
+    contents.paths = paths.unwrap_or_default();
+    contents.memory = memory;
+
+    let images = query.inspections.get(node).cloned().unwrap_or_default();
+    let _ = timeout_at(deadline, inspect_images(&engine, images, &mut contents)).await;
+
+    let mut volumes = Vec::new();
+    for (name, subpath) in &data.volumes {
+        volumes.extend(contents.volumes.get(name).map(|volume| (volume, &**subpath)));
+    }
+    let in_volumes = timeout_at(deadline, engine.check_volumes(&volumes)).await;
+    contents.paths.extend(in_volumes.unwrap_or_default());
+    Some((node.clone(), contents))
 }
 
 /// Logs in to `nodes`, and returns the reason for each failure.
@@ -112,23 +145,6 @@ async fn read_memory(
     };
     let reads = stream::iter(containers).map(read).buffer_unordered(engine.stats_concurrency());
     reads.filter_map(std::future::ready).collect().await
-}
-
-/// Marks the anonymous volumes of the `stopping` containers that have no files. Images often declare
-/// volumes that their programs never use.
-async fn find_empty_volumes(
-    engine: &Engine,
-    stopping: &BTreeSet<Arc<str>>,
-    contents: &mut NodeContents,
-) {
-    let containers = contents.containers.iter_mut().filter(|(id, _)| stopping.contains(*id));
-    let volumes = Vec::from_iter(containers.flat_map(|(_, container)| &mut container.volumes));
-    let sources = volumes.iter().filter_map(|volume| volume.anonymous_source.clone()).collect();
-
-    let empty = engine.check_paths(&sources).await.empty;
-    for volume in volumes {
-        volume.is_empty = volume.anonymous_source.as_ref().is_some_and(|path| empty.contains(path));
-    }
 }
 
 /// Adds the platform and the user of each of `images` that the node has to `contents`.

@@ -3,6 +3,7 @@
 //! A connection is opened on first use, verified against the node ID, and closed after a period of
 //! inactivity. Until a node is needed, skep connects only to the manager.
 
+mod anonymous_volumes;
 pub mod facts;
 pub mod login;
 mod node_entry;

@@ -24,6 +24,7 @@ use super::{
     JobEvent, JobOutcome,
     context::JobContext,
     copy::{Interrupted, LocalPath, read_archive, save_archive, warn_about_special_files},
+    mountable::require_mountable,
     owner::{self, Owner},
     transfer::find_volume,
 };
@@ -92,6 +93,7 @@ impl Reader<'_> {
         let found = self.context.unless_canceled(find_volume(&self.engine, volume)).await;
         let found = found.ok_or(Interrupted)??;
         let found = found.with_context(|| format!("{} has no volume {volume}", site.name))?;
+        require_mountable(self.context, &found).await?;
         // A share is mounted only for a container.
         let mountpoint = if found.is_plain { found.mountpoint.as_deref() } else { None };
 

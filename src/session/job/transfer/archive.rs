@@ -58,6 +58,8 @@ pub struct Manifest {
     pub top_level: BTreeSet<String>,
     /// The directories without entries, with their modes. The root has an empty path.
     pub empty_directories: Vec<(Vec<u8>, u32)>,
+    /// The longest path of a directory.
+    pub deepest_directory: Vec<u8>,
 }
 
 /// The owner and the mode of a volume's root, and whether the volume has any entries.
@@ -282,6 +284,9 @@ impl Manifest {
         self.empty_directories.pop_if(|(last, _)| last == parent);
         if is_directory {
             self.empty_directories.push((path.clone(), header.mode()?));
+            if path.len() > self.deepest_directory.len() {
+                self.deepest_directory.clone_from(path);
+            }
         }
         Ok(())
     }

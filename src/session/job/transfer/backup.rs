@@ -103,6 +103,13 @@ async fn find_second_file(backup: &Backup, has_files: bool) -> Result<Option<Sec
     Ok(spawn_blocking(move || backup.second_file(has_files, read_existing)).await??)
 }
 
+/// Returns true if the backup's file is an archive of this volume. Only a backup of the same copy
+/// replaces such a file, so the user has accepted that copy.
+fn replaces_archive_of_same_volume(backup: &Backup) -> bool {
+    let existing = backup.output.as_deref().and_then(|path| read_existing(path).ok()?);
+    existing.is_some_and(|old| backup.is_of_same_volume(&old))
+}
+
 /// Adjusts a backup's plan to the archive that already has its name.
 ///
 /// # Errors
@@ -144,6 +151,7 @@ impl Run<'_> {
             None => File::from(io::stdout().as_fd().try_clone_to_owned()?),
         };
         let mut second = find_second_file(backup, true).await?;
+        let is_accepted_copy = replaces_archive_of_same_volume(backup);
         self.remove_helpers(site, &[volume]).await?;
         let written = self.write_archive(backup, file).await;
         let mut holds = holds.clone();
@@ -154,6 +162,10 @@ impl Run<'_> {
             _ => second.is_some(),
         };
         holds.iter_mut().for_each(|hold| hold.is_pin_temporary |= is_suspect);
+        if backup.is_from_plugin {
+            // A helper that unmounts the volume later would take the disk from the new task.
+            self.clean_up_helpers(site).await;
+        }
         // Start the services before verifying the archive. The backup is stored even if they fail
         // to start.
         let started = self.start_all(&holds).await;
@@ -199,6 +211,9 @@ impl Run<'_> {
             bail!(backup.describe_diversion(&second));
         }
         started.context("the backup is complete")?;
+        if let Some(doubt) = backup.doubt_about_copy(manifest.has_files(), is_accepted_copy) {
+            self.require_consent(doubt).await.context("the archive is written")?;
+        }
         if !gaps.is_empty() {
             let accepted = self.require_consent(gaps.join(", and ")).await;
             accepted.context("the archive is written, but may be incomplete")?;
@@ -207,9 +222,16 @@ impl Run<'_> {
     }
 
     async fn write_archive(self, backup: &Backup, file: File) -> Result<Written> {
+        // The look at a volume precedes the downtime, unless it could take the disk from a task.
+        let mut held = Vec::new();
+        if backup.is_from_plugin {
+            held = self.stop_all(&backup.holds, &[]).await?;
+        }
         let mut helper = self.open(&backup.volume, &backup.site).await?;
         let Examination { loss, is_readable } = self.examine(&mut helper).await?;
-        let held = self.stop_all(&backup.holds, &[&helper]).await?;
+        if !backup.is_from_plugin {
+            held = self.stop_all(&backup.holds, &[&helper]).await?;
+        }
         let before = helper.users().await?;
         if !backup.is_live {
             helper.require_unused(&before).await?;

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use skep_base::text::clean;
@@ -71,6 +71,10 @@ impl<R: Read> Read for Metered<R> {
         Ok(count)
     }
 }
+
+/// The longest path of a directory in a volume whose entries all fit into the 4,096 bytes that the
+/// engine can read. This leaves room for a name of 255 bytes, and for the helper's mount point.
+const MAX_DIRECTORY_LEN: usize = 4_096 - 256 - 64;
 
 impl Run<'_> {
     /// Runs `work` on a blocking thread. Its pipes download from the volume of `from` and upload to
@@ -163,6 +167,17 @@ impl Run<'_> {
         helper: &Helper,
         manifest: &Manifest,
     ) -> Result<Option<String>> {
+        if !helper.reads_attributes && manifest.deepest_directory.len() > MAX_DIRECTORY_LEN {
+            let start = String::from_utf8_lossy(&manifest.deepest_directory[..60]);
+            bail!(
+                "the engine leaves out paths of over 4,096 bytes, and {} on {} has a directory \
+                 that deep below {}…",
+                helper.volume,
+                helper.host,
+                clean(&start)
+            );
+        }
+
         let mut doubtful = None;
         let volume = find_volume(&helper.engine, &helper.volume).await?;
         let is_plain = volume.is_some_and(|volume| volume.is_plain);

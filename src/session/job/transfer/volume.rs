@@ -10,10 +10,11 @@ use skep_action::{
     audit::AuditRecord,
     plan::transfer::{Destination, Existing, Site},
 };
-use skep_cluster::volumes::{Staleness, VolumeCopy, VolumeUser};
+use skep_cluster::volumes::{NodeSurvey, Staleness, VolumeCopy, VolumeUser};
 use skep_engine::{Engine, EngineError, HELPER_MOUNT};
 
 use super::{Run, on_site, owner::Owner};
+use crate::job::mountable::require_mountable;
 
 /// The label of a safety volume, which stores the data of a replaced volume. The label's value is
 /// the name of the replaced volume.
@@ -37,7 +38,8 @@ pub(super) struct Helper {
 
 /// Returns the volume `name` as it is on the node now.
 pub(in crate::job) async fn find_volume(engine: &Engine, name: &str) -> Result<Option<VolumeCopy>> {
-    Ok(engine.volume_copies().await?.into_iter().find(|volume| volume.name == name))
+    let survey = NodeSurvey { volumes: engine.volume_copies().await?, ..NodeSurvey::default() };
+    Ok(survey.volume(name).cloned())
 }
 
 impl Helper {
@@ -142,8 +144,9 @@ impl Run<'_> {
     /// Opens an existing volume for reading. The helper also keeps a prune from removing it.
     pub(super) async fn open(self, volume: &str, site: &Site) -> Result<Helper> {
         let engine = self.engine(site).await?;
-        let exists = find_volume(&engine, volume).await?.is_some();
-        ensure!(exists, "{} has no volume {volume}", site.name);
+        let found = find_volume(&engine, volume).await?;
+        let found = found.with_context(|| format!("{} has no volume {volume}", site.name))?;
+        require_mountable(self.context, &found).await?;
         self.attach(engine, volume, site, false).await
     }
 

@@ -11,7 +11,7 @@ use skep::{
     cluster::{
         Delta, NodeId, Platform, Store,
         grant::ClusterNo,
-        hosts::{NodeContents, NodeFacts},
+        hosts::{NodeContents, NodeFacts, PathFacts, PathKind},
         spec::{QuotedVariables, SpecFault},
     },
 };
@@ -211,8 +211,10 @@ fn image_for_another_architecture_names_the_nodes_that_have_it() {
 #[test]
 fn bind_source_is_reported_only_where_it_is_known_to_be_missing() {
     let bind = json!({ "Mounts": [{ "Type": "bind", "Source": "/srv/db", "Target": "/data" }] });
+    let facts =
+        |exists| PathFacts::of_kind(if exists { PathKind::Directory } else { PathKind::Missing });
     let path = |exists: Option<bool>| NodeContents {
-        paths: exists.map(|exists| ("/srv/db".into(), exists)).into_iter().collect(),
+        paths: exists.map(|exists| ("/srv/db".into(), facts(exists))).into_iter().collect(),
         ..NodeContents::default()
     };
     let missing_on_n2 = store_with([path(Some(true)), path(Some(false))]);

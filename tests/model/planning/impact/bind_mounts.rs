@@ -2,7 +2,7 @@
 
 use skep::{
     action::plan::{Change, Fix, Risk, ScaleTo},
-    cluster::hosts::NodeContents,
+    cluster::hosts::{PathFacts, PathKind},
 };
 
 use super::{Setup, bind};
@@ -16,24 +16,27 @@ enum Found {
     Missing,
     Empty,
     Files,
+    OtherFiles,
     Share,
+    EmptyShare,
 }
 
 /// Returns a service with one task on `w1`, which may move to the manager.
 fn database(on_worker: Found, on_manager: Found) -> Setup {
     let mut setup = Setup::new(1, &[bind(PATH)]);
-    for (node, found) in [("id-of-w1", on_worker), ("id-of-m1", on_manager)] {
-        let mut contents = NodeContents::default();
-        if found != Found::Unchecked {
-            contents.paths.insert(PATH.into(), found != Found::Missing);
-        }
-        if found == Found::Empty {
-            contents.empty_paths.insert(PATH.into());
-        }
-        if found == Found::Share {
-            contents.shared_paths.insert(PATH.into());
-        }
-        setup.facts.nodes.insert(node.into(), contents);
+    for (node, found) in [("w1", on_worker), ("m1", on_manager)] {
+        let kind = match found {
+            Found::Unchecked => continue,
+            Found::Missing => PathKind::Missing,
+            Found::Empty | Found::EmptyShare => PathKind::Empty,
+            Found::Files | Found::OtherFiles | Found::Share => PathKind::Directory,
+        };
+        let facts = PathFacts {
+            checksum: Some(if found == Found::OtherFiles { "2" } else { "1" }.into()),
+            is_shared: matches!(found, Found::Share | Found::EmptyShare),
+            ..PathFacts::of_kind(kind)
+        };
+        setup = setup.path(node, PATH, facts);
     }
     setup
 }
@@ -44,7 +47,7 @@ fn unchecked() -> Setup {
 
 #[test]
 fn update_is_a_loss_unless_a_check_shows_that_no_files_stay_behind() {
-    use Found::{Empty, Files, Missing, Share, Unchecked};
+    use Found::{Empty, EmptyShare, Files, Missing, OtherFiles, Share, Unchecked};
 
     for (on_worker, on_manager, is_loss) in [
         (Unchecked, Unchecked, true),
@@ -57,6 +60,10 @@ fn update_is_a_loss_unless_a_check_shows_that_no_files_stay_behind() {
         (Unchecked, Share, false),
         // The worker exports the directory.
         (Files, Share, false),
+        // The worker has failed to mount the share.
+        (Files, EmptyShare, true),
+        (OtherFiles, Share, true),
+        (Unchecked, EmptyShare, true),
         (Empty, Empty, false),
         // The manager rejects the task.
         (Files, Missing, false),
@@ -78,7 +85,8 @@ fn update_of_a_harmless_bind_mount_is_no_loss() {
         ("disposable", unchecked().label("skep.disposable", "true")),
         ("read-only", Setup::new(1, &[read_only])),
         ("socket", Setup::new(1, &[bind("/var/run/docker.sock")])),
-        ("replicas that share the path", Setup::new(2, &[bind(PATH)])),
+        ("system path", Setup::new(1, &[bind("/etc/ssl/certs/")])),
+        ("a replica on every node", Setup::new(2, &[bind(PATH)])),
     ] {
         assert!(!setup.has_loss(&Change::Force), "{name}");
     }
@@ -92,9 +100,14 @@ fn shared_storage_label_does_not_cover_an_empty_directory_or_a_second_writer() {
 }
 
 #[test]
-fn replicas_with_their_own_directories_may_swap_nodes() {
-    let setup = Setup::new(2, &[bind("/srv/db{{.Task.Slot}}")]);
-    assert!(setup.has_loss(&Change::Force));
+fn replicas_with_their_own_directories_may_swap_nodes_unless_they_take_turns() {
+    let mut setup = Setup::new(2, &[bind("/srv/db{{.Task.Slot}}")]);
+    setup.cluster.tasks[1].node = Some("id-of-m1".into());
+    assert!(!setup.has_loss(&Change::Force));
+
+    let at_once =
+        setup.edited(|spec| spec["UpdateConfig"] = serde_json::json!({ "Parallelism": 2 }));
+    assert!(at_once.has_loss(&Change::Force));
 }
 
 #[test]

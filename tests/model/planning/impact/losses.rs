@@ -2,19 +2,19 @@
 
 use serde_json::json;
 use skep::{
-    action::plan::{Change, ConfirmMode, Plan, ScaleTo, Waiver},
-    cluster::{Mode, NodeId},
+    action::plan::{Change, ConfirmMode, Loss, Plan, ScaleTo},
+    cluster::{Mode, hosts::PathKind},
 };
 
 use super::{Setup, volume};
 
 impl Setup {
-    fn waivers(&self, plan: &Plan) -> Vec<Option<Waiver>> {
-        plan.outline(&self.store()).losses.iter().map(|loss| loss.waiver).collect()
+    pub(super) fn losses(&self, plan: &Plan) -> Vec<Loss> {
+        plan.outline(&self.store()).losses
     }
 
     pub(super) fn has_loss(&self, change: &Change) -> bool {
-        !self.waivers(&self.plan(change)).is_empty()
+        !self.losses(&self.plan(change)).is_empty()
     }
 }
 
@@ -28,23 +28,21 @@ fn side_effect_on_data_is_a_loss_that_needs_the_typed_name() {
     let pinned = unpinned.clone().pinned();
     let without_pin = Change::Spec(Box::new(unpinned.spec.clone()));
     let second_replica = Change::Scale(ScaleTo::Exactly(2));
-    let disposable = Some(Waiver::Disposable);
 
-    for (name, setup, change, waiver) in [
-        ("anonymous volume", anonymous(), Change::Force, disposable),
-        ("unpinned volume", unpinned, Change::Force, disposable),
-        ("removed pin", pinned.clone(), without_pin, disposable),
-        ("start-first", pinned.clone().start_first(), Change::Force, disposable),
-        ("second replica", pinned, second_replica, disposable),
+    for (name, setup, change) in [
+        ("anonymous volume", anonymous(), Change::Force),
+        ("unpinned volume", unpinned, Change::Force),
+        ("removed pin", pinned.clone(), without_pin),
+        ("start-first", pinned.clone().start_first(), Change::Force),
+        ("second replica", pinned, second_replica),
         (
             "no overlap allowed",
             Setup::new(1, &[]).start_first().label("skep.overlap", "never"),
             Change::Force,
-            None,
         ),
     ] {
         let plan = setup.plan(&change);
-        assert!(setup.waivers(&plan).contains(&waiver), "{name}");
+        assert_eq!(setup.losses(&plan).len(), 1, "{name}");
         assert!(matches!(plan.confirm, ConfirmMode::Type(_)), "{name}");
     }
 }
@@ -53,7 +51,7 @@ fn side_effect_on_data_is_a_loss_that_needs_the_typed_name() {
 fn loss_of_a_local_volume_names_the_constraint_that_prevents_it() {
     let setup = Setup::new(1, &[volume()]);
     let losses = setup.plan(&Change::Force).outline(&setup.store()).losses;
-    assert!(losses[0].message.contains("node.hostname==w1"), "{losses:?}");
+    assert!(losses[0].advice[0].contains("node.hostname==w1"), "{losses:?}");
 }
 
 #[test]
@@ -73,10 +71,10 @@ fn unmounting_a_volume_is_a_loss_unless_the_command_line_names_it() {
     let setup = Setup::new(1, &[volume()]).pinned();
     let change = setup.edit(|spec| spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = json!([]));
     let mut plan = setup.plan(&change);
-    assert_eq!(setup.waivers(&plan), [Some(Waiver::Disposable)]);
+    assert_eq!(setup.losses(&plan).len(), 1);
 
     plan.requested_unmounts = vec!["/data/".into()];
-    assert_eq!(setup.waivers(&plan), []);
+    assert_eq!(setup.losses(&plan), []);
 }
 
 #[test]
@@ -108,11 +106,10 @@ fn scale_up_from_zero_is_offered_a_pin_to_the_only_copy() {
     idle.cluster.last().previous = Some(running.spec.to_string().into());
     let advice = |setup: &Setup| {
         let plan = setup.plan(&Change::Scale(ScaleTo::Exactly(1)));
-        plan.outline(&setup.store()).losses.remove(0).message
+        plan.outline(&setup.store()).losses.remove(0).advice.remove(0)
     };
     assert!(advice(&idle).contains("skep volume ls"), "a move needs a replica");
 
-    let mut idle = idle.images("m1", Vec::new()).images("w1", Vec::new());
-    idle.facts.nodes.get_mut(&NodeId::from("id-of-w1")).unwrap().volumes.insert("data".into());
+    let idle = idle.images("m1", Vec::new()).copy("w1", "data", PathKind::Directory);
     assert!(advice(&idle).contains("node.hostname==w1"), "{}", advice(&idle));
 }

@@ -16,11 +16,9 @@ use super::Operation;
 use crate::{
     plan::{
         effects::{
-            Prediction, SpecUpdate, Turnover, Uptime,
-            bind_mounts::has_local_files,
-            predict_update, running_tasks,
+            Prediction, SpecUpdate, Turnover, Uptime, predict_update, running_tasks,
             scaling::running,
-            volumes::{allowed_nodes, movable_volumes, pin_constraint},
+            volumes::{allowed_nodes, has_local_files, movable_volumes, pin_constraint},
         },
         object::{
             Document, MissingData, Names, Profile, Refusal, Request, RolloutRole, Targets,

@@ -8,7 +8,7 @@ use skep_base::{
     text::{name_list, pluralize},
 };
 use skep_cluster::{
-    NodeId, Store,
+    NodeId, Service, Store,
     grant::ClusterNo,
     hosts::{ContainerManager, NodeListings, StoredContainer, StoredVolume},
     volumes::{Staleness, VolumeUse},
@@ -25,6 +25,14 @@ use crate::plan::review::ConfirmMode;
 pub enum RemovalRefusal {
     #[error("{volume} is in use on {host} by {users}")]
     VolumeInUse { volume: Arc<str>, host: String, users: String },
+    #[error(
+        "{services} mounts {volume}. Use 'skep volume rm', whose plan shows what the copy holds"
+    )]
+    VolumeInSpec { volume: Arc<str>, services: String },
+    #[error("a rollback of {services} needs {volume}. To remove it anyway, use 'skep volume rm'")]
+    VolumeInPreviousSpec { volume: Arc<str>, services: String },
+    #[error("the driver of {0} may delete its data for all nodes. Use 'skep volume rm'")]
+    VolumeOfPlugin(Arc<str>),
     #[error("{0} is running. Only a stopped container can be removed")]
     Running(Arc<str>),
     #[error("{0} belongs to a task. Swarm removes it when the task leaves the history")]
@@ -61,21 +69,51 @@ impl Candidate {
                 let removal = removal(node, StoredObject::Container(container.clone()), store);
                 candidates.push(Self { removal, blockers: Vec::new() });
             }
-            for volume in volumes.iter().filter(|volume| is_unused_and_local(volume, store)) {
-                if let Ok(blockers) = blockers(node, volume, containers, store) {
-                    let removal = removal(node, StoredObject::Volume(volume.clone()), store);
-                    candidates.push(Self { removal, blockers });
-                }
-            }
+            let prunable = volumes.iter().map(|v| Self::of_volume(node, v, containers, store));
+            candidates.extend(prunable.flatten());
         }
         candidates.shared_sort_by_key(|candidate| Reverse(candidate.removal.size()));
         candidates
     }
+
+    /// Returns the candidate for `volume` on `node`, whose containers are `containers`.
+    ///
+    /// # Errors
+    /// Fails with the reason why a prune keeps the volume.
+    pub fn of_volume(
+        node: &NodeId,
+        volume: &StoredVolume,
+        containers: &[StoredContainer],
+        store: &Store,
+    ) -> Result<Self, RemovalRefusal> {
+        let name = volume.name.clone();
+        let names = |services: Vec<&Service>| name_list(services.iter().map(|s| &*s.name));
+        let users = store.services_with_volume(&name);
+        if !users.is_empty() {
+            return Err(RemovalRefusal::VolumeInSpec { volume: name, services: names(users) });
+        }
+        let earlier = earlier_users(&name, node, store);
+        if !earlier.is_empty() {
+            return Err(RemovalRefusal::VolumeInPreviousSpec {
+                volume: name,
+                services: names(earlier),
+            });
+        }
+        if &*volume.driver != "local" {
+            return Err(RemovalRefusal::VolumeOfPlugin(name));
+        }
+
+        let blockers = blockers(node, volume, containers, store)?;
+        Ok(Self { removal: removal(node, StoredObject::Volume(volume.clone()), store), blockers })
+    }
 }
 
-fn is_unused_and_local(volume: &StoredVolume, store: &Store) -> bool {
-    let is_local = &*volume.driver == "local" && volume.filesystem.is_empty();
-    is_local && store.relations().volume(&volume.name).is_none()
+/// Returns the services whose previous spec mounts the volume `name` on `node`, sorted by name.
+fn earlier_users<'s>(name: &str, node: &NodeId, store: &'s Store) -> Vec<&'s Service> {
+    let Some(node) = store.node(node) else { return Vec::new() };
+    let mut services = Vec::from_iter(store.services().filter(|s| s.had_volume(name, node)));
+    services.shared_sort_by_key(|service| &service.name);
+    services
 }
 
 fn removal(node: &NodeId, object: StoredObject, store: &Store) -> Removal {
@@ -145,7 +183,11 @@ impl CleanupPlan {
         };
         let mut plan = Self::named(cluster, title, removals, &volume.name);
         plan.warnings.extend(copy_warnings(node, volume, store));
-        Ok(Self { is_blocked_by_containers, ..plan })
+
+        let users =
+            [store.services_with_volume(&volume.name), earlier_users(&volume.name, node, store)];
+        let known_users = users.concat().iter().map(|service| service.id.clone()).collect();
+        Ok(Self { is_blocked_by_containers, known_users, ..plan })
     }
 
     /// Plans the removal of one container. Its volumes stay.
@@ -185,6 +227,7 @@ impl CleanupPlan {
             notes: DiskNotes::default(),
             confirm: ConfirmMode::Type(name.to_owned()),
             is_blocked_by_containers: false,
+            known_users: Vec::new(),
         }
     }
 
@@ -218,8 +261,12 @@ impl CleanupPlan {
 fn loss_warnings(removals: &[Removal]) -> Vec<CleanupWarning> {
     let mut volumes = 0;
     let mut containers = Vec::new();
+    let mut devices = Vec::new();
     for removal in removals {
         match &removal.object {
+            StoredObject::Volume(volume) if volume.is_only_a_reference() => {
+                devices.push(&*volume.device);
+            }
             StoredObject::Volume(_) => volumes += 1,
             StoredObject::Container(container) => containers.push(&*container.name),
             StoredObject::Image(_) | StoredObject::BuildCache { .. } => {}
@@ -232,6 +279,9 @@ fn loss_warnings(removals: &[Removal]) -> Vec<CleanupWarning> {
         1 => warnings.push(CleanupWarning::DataLoss),
         count => warnings.push(CleanupWarning::DataLossInSeveral(count)),
     }
+    if !devices.is_empty() {
+        warnings.push(CleanupWarning::FilesStay(name_list(devices)));
+    }
     match containers[..] {
         [] => {}
         [name] => warnings.push(CleanupWarning::WritableLayerLoss(name.to_owned())),
@@ -243,6 +293,16 @@ fn loss_warnings(removals: &[Removal]) -> Vec<CleanupWarning> {
 
 /// Warns about what the copy of `volume` on `node` means to the services and to other nodes.
 fn copy_warnings(node: &NodeId, volume: &StoredVolume, store: &Store) -> Vec<CleanupWarning> {
+    // Swarm creates such a volume again with the same files, if the specs have its options.
+    let has_options = |service: &&Service| {
+        service.volume(&volume.name, store).is_some_and(|mount| !mount.device.is_empty())
+    };
+    if volume.is_only_a_reference()
+        && store.services_with_volume(&volume.name).iter().all(has_options)
+    {
+        return Vec::new();
+    }
+
     let usage = VolumeUse::new(&volume.name, store);
     let mut warnings = Vec::new();
     if &*volume.driver != "local" {
@@ -266,9 +326,14 @@ fn copy_warnings(node: &NodeId, volume: &StoredVolume, store: &Store) -> Vec<Cle
     }
     // No plan lets a task start on a copy that is recorded as stale.
     let is_blocked = staleness.is_some_and(|staleness| staleness != Staleness::Unused);
-    if let Some(mounted) = store.relations().volume(&volume.name).filter(|_| !is_blocked) {
-        let services = mounted.services.iter().filter_map(|id| store.service(id));
-        warnings.push(CleanupWarning::Mounted(name_list(services.map(|s| &*s.name))));
+    let users = store.services_with_volume(&volume.name);
+    if !users.is_empty() && !is_blocked {
+        warnings.push(CleanupWarning::Mounted(name_list(users.iter().map(|s| &*s.name))));
+    }
+    let earlier = earlier_users(&volume.name, node, store);
+    if users.is_empty() && !earlier.is_empty() {
+        warnings
+            .push(CleanupWarning::NeededForRollback(name_list(earlier.iter().map(|s| &*s.name))));
     }
     warnings
 }

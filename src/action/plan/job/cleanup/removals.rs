@@ -7,7 +7,7 @@ use skep_base::{
     text::{pluralize, shell_quote},
 };
 use skep_cluster::{
-    NodeId, Store,
+    NodeId, ServiceId, Store,
     grant::{CleanupGrant, ClusterNo},
     hosts::{
         CacheRecord, NodeDiskUsage, NodeListings, StoredContainer, StoredImage, StoredVolume,
@@ -143,6 +143,10 @@ pub enum CleanupWarning {
     DataLoss,
     #[error("The data in {0} volumes is deleted and can't be restored.")]
     DataLossInSeveral(usize),
+    #[error("The files in {0} stay. The volume only points there.")]
+    FilesStay(String),
+    #[error("A rollback of {0} would start with an empty volume.")]
+    NeededForRollback(String),
     #[error("The files that {0} wrote outside of volumes are deleted, and so is the log.")]
     WritableLayerLoss(String),
     #[error("The driver {0} may delete the data for all nodes.")]
@@ -174,6 +178,8 @@ pub struct CleanupPlan {
     /// True if the plan removes a volume together with stopped containers, and the user has only
     /// asked for the volume.
     pub is_blocked_by_containers: bool,
+    /// The services whose use of a volume the plan has shown.
+    pub known_users: Vec<ServiceId>,
 }
 
 /// A cleanup plan that the user has confirmed. Only [`CleanupPlan::approve`] can create one.
@@ -254,6 +260,7 @@ impl CleanupPlan {
             notes: DiskNotes::default(),
             confirm: ConfirmMode::Yes,
             is_blocked_by_containers: false,
+            known_users: Vec::new(),
         };
         plan.warn_about_local_images();
         Ok(plan)

@@ -9,7 +9,6 @@ mod one_off_node;
 mod operation;
 mod outdated;
 mod outline;
-mod placeholders;
 mod restart;
 mod transfer;
 mod warning;

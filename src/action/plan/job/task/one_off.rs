@@ -11,12 +11,13 @@ use skep_cluster::{
     spec::{items, without_temporary_changes},
 };
 
+use skep_cluster::spec::Placeholders;
+
 use super::{
     entrypoint::Invocation,
     one_off_node::Placement,
     operation::{OneOff, TaskOperation},
     outline::TaskPlan,
-    placeholders::Placeholders,
     warning::{TaskRefusal, TaskWarning},
 };
 use crate::{plan::review::ConfirmMode, spec::mask::mask_command};
@@ -36,12 +37,13 @@ pub(super) fn plan(
     // The constraint that stops a global service would keep the command from running too.
     let source = without_temporary_changes(&current);
     let placement = Placement::new(service, &source, store)?;
-    let placeholders = Placeholders { service, task: placement.task, node: placement.node };
-    let resolve = |mount: &Mount| Mount {
-        source: placeholders.resolve(&mount.source).into(),
-        target: placeholders.resolve(&mount.target).into(),
-        ..mount.clone()
+    let placeholders = Placeholders {
+        service,
+        slot: placement.task.map_or(1, |task| task.slot),
+        task: placement.task.map(|task| &task.id),
+        node: placement.node,
     };
+    let resolve = |mount: &Mount| placeholders.resolve_mount(mount);
     let mounts: Vec<Mount> = service.mounts.iter().map(resolve).collect();
     let mut details = describe(service, store);
     details.extend(mounts.iter().map(|mount| ("mount", mount.to_string())));

@@ -75,7 +75,7 @@ impl<'s> Placement<'s> {
         }
         let bind = mounts.iter().find(|m| m.host_path().is_some() && !m.source.ends_with(".sock"));
         let bind = bind.map(source).map(TaskWarning::MayLeaveBindMount);
-        let volume = volume.map(|volume| TaskWarning::MayLeaveVolume { volume, pin: None });
+        let volume = volume.map(TaskWarning::MayLeaveVolume);
         volume.into_iter().chain(bind).collect()
     }
 }

@@ -88,7 +88,7 @@ impl TaskWarning {
     }
 
     fn is_about_data(&self) -> bool {
-        matches!(self, Self::MayLeaveVolume { .. } | Self::EarlierRun { .. })
+        matches!(self, Self::MayLeaveVolume(_) | Self::EarlierRun { .. })
             || self.replacement_risk().and_then(Risk::consequence) == Some(Consequence::DataLoss)
     }
 

@@ -119,9 +119,7 @@ impl TaskPlan {
                 _ if may_not_return => Uptime::MayStayDown,
                 _ => Uptime::until_restarted(service, None, store),
             };
-            let endangers_data =
-                self.warnings.iter().any(|w| matches!(w, TaskWarning::MayLeaveVolume { .. }));
-            rows.push(ServiceRow { endangers_data, ..row(&service.name, uptime) });
+            rows.push(row(&service.name, uptime));
         }
         for risk in self.risks() {
             let own = rows.iter_mut().filter(|row| risk.service() == Some(&row.name));

@@ -3,9 +3,7 @@
 
 use skep_base::text::{format_duration, shell_quote};
 use skep_cluster::{
-    RestartCondition, Service, Store, Task,
-    grant::ClusterNo,
-    scheduling::{is_eligible, no_restart_after_exit},
+    RestartCondition, Service, Store, Task, grant::ClusterNo, scheduling::no_restart_after_exit,
 };
 
 use super::{
@@ -14,7 +12,7 @@ use super::{
     warning::{TaskRefusal, TaskWarning},
 };
 use crate::plan::{
-    effects::{Prediction, Turnover, bind_mounts::replacement_risk, volumes::pin_constraint},
+    effects::{Prediction, Turnover},
     job::shell::TaskContainer,
     review::ConfirmMode,
     risk::Starts,
@@ -42,22 +40,13 @@ pub(super) fn plan(
     }
     let policy = &task.spec.restart;
     let stop_grace = task.spec.stop_grace;
-    let may_move = !service.mode.is_global()
-        && store.nodes().any(|node| node.id != container.node && is_eligible(service, node));
-    let volume = service.local_volume().filter(|_| may_move && !service.is_disposable());
     let warnings = [
         (policy.condition == RestartCondition::OnFailure).then_some(TaskWarning::CleanExitIsFinal),
-        volume.map(|mount| TaskWarning::MayLeaveVolume {
-            volume: mount.source.to_string(),
-            pin: pin_to_only_task(task, service, store),
-        }),
         (store.tally(&service.id).running == 1).then_some(TaskWarning::OnlyTask),
         (!store.is_up_to_date(task, service)).then_some(TaskWarning::SpecDiffers),
         (policy.max_attempts > 0).then_some(TaskWarning::UsesAttempt(policy.max_attempts)),
     ];
-    let risks =
-        assess(task, service, store).risks.into_iter().chain(replacement_risk(service, store));
-    let risks = risks.map(TaskWarning::Replacement);
+    let risks = assess(task, service, store).risks.into_iter().map(TaskWarning::Replacement);
     Ok(TaskPlan {
         cluster,
         title: format!("restart {name}"),
@@ -79,14 +68,6 @@ pub(super) fn plan(
             delay: policy.delay,
         }),
     })
-}
-
-/// Returns the constraint for the node of `task`, unless the service has other replicas.
-fn pin_to_only_task(task: &Task, service: &Service, store: &Store) -> Option<String> {
-    if service.has_several_replicas() {
-        return None;
-    }
-    Some(pin_constraint(store.node(task.node.as_ref()?)?, store))
 }
 
 /// Returns the risks of replacing `task`, and the lookups that they depend on.

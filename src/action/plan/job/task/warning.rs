@@ -9,7 +9,7 @@ use crate::plan::{
         ShellRefusal,
         transfer::{TransferRefusal, TransferWarning},
     },
-    risk::{Loss, Risk, Severity},
+    risk::{Loss, Notation, Risk, Severity},
 };
 
 /// The reason why an operation on tasks can't be planned.
@@ -72,12 +72,8 @@ pub enum TaskWarning {
     UsesAttempt(u64),
     /// The task is older than the service's spec.
     SpecDiffers,
-    /// The task uses a local volume, and another node is eligible.
-    MayLeaveVolume {
-        volume: String,
-        /// The constraint that keeps the service on the task's node, if it has one replica.
-        pin: Option<String>,
-    },
+    /// The one-off task has this local volume, and may start on a node that the service didn't use.
+    MayLeaveVolume(String),
     /// The one-off task has this bind mount, and may start on a node that the service didn't use.
     MayLeaveBindMount(String),
     /// Input is waiting on skep's standard input, which the command can't read.
@@ -106,9 +102,9 @@ impl TaskWarning {
     pub(super) fn loss(&self) -> Option<Loss> {
         match self {
             Self::Replacement(risk) | Self::Transfer(TransferWarning::Replacement(risk)) => {
-                risk.loss()
+                risk.loss(Notation::Other)
             }
-            Self::MayLeaveVolume { .. } => Some(Loss::of_data(self.to_string())),
+            Self::MayLeaveVolume(_) => Some(Loss::new(self.to_string())),
             _ => None,
         }
     }
@@ -119,7 +115,7 @@ impl TaskWarning {
             Self::Replacement(risk) => risk.severity(),
             Self::Transfer(warning) => warning.severity(),
             Self::CleanExitIsFinal
-            | Self::MayLeaveVolume { .. }
+            | Self::MayLeaveVolume(_)
             | Self::EarlierRun { is_running: true, .. } => Severity::Danger,
             Self::OnlyTask
             | Self::SpecDiffers
@@ -149,12 +145,10 @@ impl fmt::Display for TaskWarning {
             Self::SpecDiffers => {
                 f.write_str("This task has an older spec. The new task uses the current one.")
             }
-            Self::MayLeaveVolume { volume, pin } => write!(
+            Self::MayLeaveVolume(volume) => write!(
                 f,
-                "The new task may start on another node, where the local volume {volume} is empty. \
-                 Pin the service {} first.",
-                pin.as_ref()
-                    .map_or("to the nodes with its data".into(), |pin| format!("with {pin}"))
+                "The command may start on another node, where the local volume {volume} is empty. \
+                 Pin the service to the node with its data first."
             ),
             Self::MayLeaveBindMount(path) => {
                 write!(f, "The command may start on another node, where {path} has other files.")

@@ -13,8 +13,8 @@ use skep_cluster::{
     scheduling::may_run,
     spec::items,
     volumes::{
-        Lineage, STRAY_WARNING_PERIOD, Staleness, Storage, VolumeCopy, VolumeUse, VolumeUser,
-        idle_copies, locate_data,
+        Lineage, Provider, STRAY_WARNING_PERIOD, Staleness, Storage, VolumeCopy, VolumeUse,
+        VolumeUser, idle_copies, locate_data,
     },
 };
 
@@ -60,6 +60,12 @@ pub(super) fn backup(
         return Err(TransferRefusal::StaleSource { volume: name, node: host, staleness });
     }
     let may_lack_data = check_other_copies(draft, volume, &site);
+    let left_behind_on = draft.warnings.iter().find_map(|warning| match warning {
+        TransferWarning::DataLeftBehind { nodes, .. } | TransferWarning::MayLackData(nodes) => {
+            Some(nodes.clone())
+        }
+        _ => None,
+    });
     let idle_copies = match owner {
         Some(_) if copy.storage.is_none() => idle_copies(volume, &site.id, draft.store),
         _ => Vec::new(),
@@ -95,6 +101,12 @@ pub(super) fn backup(
             holds = hold_all(draft, volume, &site, &services)?;
         }
         _ if users.is_empty() => {}
+        BackupMode::Live if copy.provider == Provider::Plugin => {
+            return Err(TransferRefusal::PluginVolumeInUse {
+                volume: name,
+                user: users[0].to_owned(),
+            });
+        }
         BackupMode::Live => draft.warnings.push(TransferWarning::Inconsistent(name_list(users))),
         BackupMode::Unused => {
             return Err(TransferRefusal::InUse { volume: name, users: name_list(users) });
@@ -117,6 +129,8 @@ pub(super) fn backup(
         site,
         size: copy.size,
         is_live: mode == BackupMode::Live,
+        is_from_plugin: copy.provider == Provider::Plugin,
+        left_behind_on,
         may_omit_directories,
         restored_file: copy.labels.get(RESTORED_FILE_LABEL).cloned(),
         may_lack_data,
@@ -138,10 +152,11 @@ pub fn backup_command(volume: &str, output: Option<&Path>) -> String {
 
 /// Requests the file system of the host path behind `volume`, which shows whether it is shared.
 fn request_path_checks(draft: &mut Draft<'_>, volume: &str) {
-    for service in draft.store.services() {
-        if let Some(path) = service.volume(volume).and_then(Mount::host_path) {
-            draft.query.data_paths.insert(path.into());
-            draft.query.nodes.extend(locate_data(service, draft.store).current().cloned());
+    let store = draft.store;
+    for service in store.services_with_volume(volume) {
+        let Some(path) = service.volume(volume, store).and_then(Mount::host_path) else { continue };
+        for node in locate_data(service, store).current() {
+            draft.query.data.entry(node.clone()).or_default().paths.insert(path.into());
         }
     }
 }
@@ -232,9 +247,8 @@ fn list_other_copies(draft: &Draft<'_>, volume: &str, site: &Site) -> (Vec<Linea
 /// Returns true if there are any.
 fn warn_about_other_nodes(draft: &mut Draft<'_>, volume: &str, site: &Site) -> bool {
     let users = VolumeUse::new(volume, draft.store).users_on(&site.id);
-    let mut absent = Vec::from_iter(draft.store.services().filter(|s| s.volume(volume).is_some()));
+    let mut absent = draft.store.services_with_volume(volume);
     absent.retain(|service| users.iter().all(|user| user.id != service.id));
-    absent.shared_sort_by_key(|service| &service.name);
     for service in &absent {
         let service = service.name.to_string();
         let node = site.name.clone();
@@ -299,8 +313,7 @@ pub(super) fn restore(
         holds.iter().all(|hold| hold.id != service.id)
             && slots.values().any(|state| *state == IdleState::GivenUp)
     };
-    let given_up =
-        store.services().filter(|service| service.volume(volume).is_some()).filter(is_given_up);
+    let given_up = store.services_with_volume(volume).into_iter().filter(is_given_up);
     let given_up: Vec<String> = given_up.map(|service| service.name.to_string()).collect();
     draft.warnings.extend(given_up.iter().cloned().map(TransferWarning::StaysDown));
     let is_idle = warn_about_other_nodes(draft, volume, &site);
@@ -344,6 +357,9 @@ fn locate(draft: &mut Draft<'_>, volume: &str, node: Option<&str>) -> Planned<Op
     if !is_valid {
         return Err(TransferRefusal::InvalidVolumeName(truncate_message(volume).into_owned()));
     }
+    if is_cluster_volume(volume, draft.store) {
+        return Err(TransferRefusal::ClusterVolume(volume.to_owned()));
+    }
     if let Some(node) = node {
         let site = draft.site(&draft.store.find_node(node)?.id);
         draft.request_survey(std::slice::from_ref(&site), None);
@@ -365,6 +381,14 @@ fn locate(draft: &mut Draft<'_>, volume: &str, node: Option<&str>) -> Planned<Op
         }
         _ => Ok(sites.pop()),
     }
+}
+
+/// Returns true if a spec or a manager shows that `volume` is a CSI volume.
+fn is_cluster_volume(volume: &str, store: &Store) -> bool {
+    let mut surveys = store.node_facts().surveys.values().flatten();
+    store.relations().volume(volume).is_some_and(|volume| volume.is_cluster)
+        || surveys
+            .any(|survey| survey.volume(volume).is_some_and(|c| c.provider == Provider::Cluster))
 }
 
 /// Rejects a stale copy on `site` unless the user has allowed it, and warns about it otherwise.
@@ -395,9 +419,10 @@ fn mount_options(store: &Store, volume: &str) -> Value {
     let options_in = |service: &Service| {
         let spec: Value = serde_json::from_str(&service.spec).ok()?;
         let mounts = items(&spec["TaskTemplate"]["ContainerSpec"]["Mounts"]);
-        mounts.iter().find(|mount| mount["Source"] == volume)?.get("VolumeOptions").cloned()
+        let source = &*service.volume(volume, store)?.source;
+        mounts.iter().find(|mount| mount["Source"] == source)?.get("VolumeOptions").cloned()
     };
-    store.services().filter(|s| s.volume(volume).is_some()).find_map(options_in).unwrap_or_default()
+    store.services_with_volume(volume).into_iter().find_map(options_in).unwrap_or_default()
 }
 
 /// Returns the services that use `volume` on `site` now, or that may do so at any moment. Those
@@ -416,7 +441,7 @@ fn active_services<'s>(
     let mut services = Vec::new();
     let mut unsure = Vec::new();
     for service in store.services() {
-        let has_name = service.volume(volume).is_some();
+        let has_name = service.volume(volume, store).is_some();
         let writes = |mount: &Mount| !mount.read_only && mount.storage().as_ref() == Some(&storage);
         let is_writer = service.mounts.iter().any(writes);
         let is_due = |task: &&Task| task.is_wanted() && !task.state.is_terminal();
@@ -429,8 +454,11 @@ fn active_services<'s>(
         let is_here = users.any(|u| u.is_running && u.service.as_ref() == Some(&service.id))
             || (has_name || is_writer) && due().any(may_land);
         let is_writing = is_writer && due().next().is_some();
+        // A plugin's volume is one disk, whichever node mounts it.
+        let is_on_plugin = copy.is_some_and(|copy| copy.provider == Provider::Plugin);
+        let holds_disk = is_on_plugin && has_name && due().next().is_some();
         match storage {
-            _ if is_here => services.push(service),
+            _ if is_here || holds_disk => services.push(service),
             Storage::Share(_) if is_writing => services.push(service),
             Storage::Path(_) if is_writing && has_name && is_path_of_others => {
                 draft.warnings.push(TransferWarning::UsedElsewhere(service.name.to_string()));
@@ -461,10 +489,10 @@ fn hold_all(
     let is_left = |service: &&Service| {
         let is_same = |mount: &Mount| mount.storage().as_ref() == Some(&storage);
         service.transfer().is_some()
-            && (service.volume(volume).is_some() || service.mounts.iter().any(is_same))
+            && (service.volume(volume, store).is_some() || service.mounts.iter().any(is_same))
             && (matches!(storage, Storage::Share(_))
                 || service.stopped_on().is_none_or(|node| node == site.id)
-                || !is_local && active.is_empty() && service.volume(volume).is_some())
+                || !is_local && active.is_empty() && service.volume(volume, store).is_some())
             && active.iter().all(|other| other.id != service.id)
     };
     let mut holds = Vec::new();

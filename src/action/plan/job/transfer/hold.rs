@@ -25,16 +25,13 @@ use super::{
 use crate::plan::{
     effects::{
         Turnover,
-        bind_mounts::may_stay_behind,
-        running_tasks,
-        volumes::{allowed_nodes, pin_constraint},
+        volumes::{allowed_nodes, may_stay_behind, pin_constraint},
     },
     object::{
         DocumentError,
         constraints::add_constraint,
         document::{replicas, set_field},
     },
-    risk::Starts,
 };
 
 /// The engine's default for the time between SIGTERM and SIGKILL.
@@ -197,10 +194,8 @@ impl Draft<'_> {
     /// is not yet known which of these services the transfer stops.
     pub(super) fn request_restart_checks(&mut self, volume: &str) {
         let store = self.store;
-        for service in store.services().filter(|service| service.volume(volume).is_some()) {
-            let turnover =
-                Turnover::new(service, running_tasks(service, store), Some(Starts::Replacements));
-            self.query.merge(turnover.assess(store).query);
+        for service in store.services_with_volume(volume) {
+            self.query.merge(Turnover::of_transfer(service, store).assess(store).query);
         }
     }
 
@@ -222,8 +217,7 @@ impl Draft<'_> {
                 self.warnings.push(TransferWarning::Pinned { service, pin });
             }
         }
-        let tasks = running_tasks(service, store);
-        let prediction = Turnover::new(&restarted, tasks, Some(Starts::Replacements)).assess(store);
+        let prediction = Turnover::of_transfer(&restarted, store).assess(store);
         self.query.merge(prediction.query);
         self.warnings.extend(prediction.risks.into_iter().map(TransferWarning::Replacement));
         self.details.push(("stop", hold.name.clone()));

@@ -50,6 +50,15 @@ pub enum TransferRefusal {
     StaleSource { volume: String, node: String, staleness: Staleness },
     #[error("{volume} is in use by {users}. Use --stop for a consistent backup, or --live")]
     InUse { volume: String, users: String },
+    #[error(
+        "{0} is a cluster volume, which only a task can mount. Read it with 'skep exec TASK -- tar'"
+    )]
+    ClusterVolume(String),
+    #[error(
+        "{user} uses {volume}, and its plugin may detach the disk if skep mounts it too. Stop \
+         {user} first, or read the files with 'skep exec {user} -- tar'"
+    )]
+    PluginVolumeInUse { volume: String, user: String },
     #[error("the container {container} on {node} uses {volume}. Stop and remove it first")]
     ForeignContainer { volume: String, node: String, container: String },
     #[error("{volume} already exists on {node}. Use --replace, or restore under another name")]

@@ -75,6 +75,10 @@ pub struct Backup {
     pub site: Site,
     pub size: Option<u64>,
     pub is_live: bool,
+    /// True for a plugin's volume, which must not be mounted while a task uses it.
+    pub is_from_plugin: bool,
+    /// The names of the nodes on which the service has, or may have, left its data.
+    pub left_behind_on: Option<String>,
     /// True if the engine may silently omit unreadable directories from the archive.
     pub may_omit_directories: bool,
     /// The identity of the copy, which the archive records.

@@ -108,6 +108,23 @@ impl Backup {
         )
     }
 
+    /// Describes why the service's data may be on another node than the one that was read.
+    /// `is_accepted` is true if an earlier archive shows that the user has chosen this copy.
+    pub fn doubt_about_copy(&self, has_files: bool, is_accepted: bool) -> Option<String> {
+        let volume = &self.volume;
+        let node = &self.site.name;
+        let advice = "Run 'skep volume ls' to see the copies";
+        match &self.left_behind_on {
+            Some(nodes) if !has_files || !is_accepted => Some(format!(
+                "{volume} on {node} may lack the data that the service has left on {nodes}. {advice}"
+            )),
+            None if !has_files && !self.idle_copies.is_empty() => Some(format!(
+                "{volume} on {node} has no files, and another node has an idle copy. {advice}"
+            )),
+            Some(_) | None => None,
+        }
+    }
+
     /// Returns the file to write if the requested one must stay. `has_files` describes the new
     /// archive, and `read` describes an existing file.
     ///

@@ -17,7 +17,7 @@ use super::{
 use crate::plan::{
     effects::{Turnover, running_tasks, volumes::pin_constraint},
     object::constraints::is_pin,
-    risk::{Risk, Starts},
+    risk::Risk,
 };
 
 /// The assumed copy rate for estimating the downtime, in bytes per second.
@@ -162,7 +162,7 @@ fn movable_volumes<'s>(service: &'s Service, store: &Store) -> Planned<BTreeSet<
         return refuse("the name of its volume is a template");
     }
     for other in store.services().filter(|other| other.id != service.id) {
-        if let Some(volume) = volumes.iter().find(|volume| other.volume(volume).is_some()) {
+        if let Some(volume) = volumes.iter().find(|volume| other.volume(volume, store).is_some()) {
             let volume = (*volume).to_owned();
             let service = other.name.to_string();
             return Err(TransferRefusal::SharedVolume { volume, service });
@@ -249,14 +249,14 @@ fn check_turnover(
 ) -> Planned<()> {
     let store = draft.store;
     let image = service.image_tag().to_owned();
-    let turnover = Turnover::new(moved, running_tasks(service, store), Some(Starts::Replacements));
+    let turnover = Turnover::of_transfer(moved, store);
     let prediction = turnover.assess(store);
     draft.query.merge(prediction.query);
     for risk in prediction.risks {
         match risk {
-            Risk::AnonymousVolumeLost { service, paths, .. } => {
-                let mount = format!("an anonymous volume at {}", paths.join(", "));
-                return Err(TransferRefusal::UnmovableMount { service, mount });
+            Risk::DataLeft(loss) => {
+                let mount = format!("an anonymous volume at {}", loss.paths.join(", "));
+                return Err(TransferRefusal::UnmovableMount { service: loss.service, mount });
             }
             Risk::ImageUnavailable { service, has_digest, .. } => {
                 let node = target.name.clone();
@@ -267,8 +267,9 @@ fn check_turnover(
     }
     // Only the container shows whether the image declares further volumes.
     let mut unseen = running_tasks(service, store);
-    unseen
-        .retain(|task| !service.is_disposable() && store.node_facts().container_of(task).is_none());
+    unseen.retain(|task| {
+        !service.is_disposable() && !store.node_facts().image_volumes.contains_key(&task.spec.image)
+    });
     if let Some(site) = unseen.iter().find_map(|task| task.node.as_ref()).map(|id| draft.site(id)) {
         draft.survey(&site)?;
         let reason = "it did not list the task's container in time".to_owned();

@@ -21,7 +21,7 @@ pub use self::{
 };
 use super::ConfirmMode;
 use crate::{
-    plan::risk::{Loss, Risk, Severity},
+    plan::risk::{Advice, Loss, Risk, Severity},
     spec::{DiffLine, StackObject},
 };
 
@@ -39,6 +39,8 @@ pub struct PlanOutline {
     pub warnings: Vec<(Severity, String)>,
     /// The dangers that are side effects, which `--yes` doesn't confirm.
     pub losses: Vec<Loss>,
+    /// The further losses if skep doesn't wait for the services, as with `--detach`.
+    pub losses_if_detached: Vec<Loss>,
     /// The stack whose prefix is omitted, except in the details.
     pub scope: Option<StackScope>,
     /// Names the checks that could not run.
@@ -75,10 +77,8 @@ impl Suggestion {
         let suggest = |risk: &Risk| match risk {
             Risk::ImageUnavailable { image, .. } => Some(Self::CopyImage(image.clone())),
             Risk::MovableWithData { service } => Some(Self::Move(service.clone())),
-            Risk::VolumeMayMove { service, pin: None, other_copies, .. }
-                if other_copies.is_empty() =>
-            {
-                Some(Self::Move(service.clone()))
+            Risk::DataLeft(loss) if matches!(loss.advice[..], [Advice::Move(_), ..]) => {
+                Some(Self::Move(loss.service.clone()))
             }
             _ => None,
         };
@@ -133,6 +133,7 @@ impl PlanOutline {
             blockers: Vec::new(),
             warnings: Vec::new(),
             losses: Vec::new(),
+            losses_if_detached: Vec::new(),
             scope: None,
             not_checked: None,
             services: Vec::new(),

@@ -6,7 +6,10 @@ use skep_cluster::{Node, NodeState, Store};
 
 use super::{NodeChangeState, NodeOperation};
 use crate::plan::{
-    effects::{Prediction, interrupted_update_risks, node::count_live_tasks},
+    effects::{
+        Prediction, interrupted_update_risks,
+        node::{count_live_tasks, removal_risks},
+    },
     object::{Names, Profile, Refusal, Request, RolloutRole, Targets},
     risk::Risk,
 };
@@ -58,6 +61,7 @@ impl NodeOperation for Remove {
         if node.is_up() {
             risks.insert(0, Risk::NodeMayBeRunning(node.state.clone()));
         }
+        risks.extend(removal_risks(node, store));
         let summary = match store.tasks_on(&node.id).filter(|t| !t.state.is_terminal()).count() {
             0 => "the node is removed; any containers on it are left as they are".into(),
             n => {

@@ -1,30 +1,42 @@
-//! Resolves Swarm's template placeholders, such as `{{.Task.Slot}}`, for a one-off command.
-//!
-//! The engine would fill in the name and slot of the temporary service. The command would then get
-//! a new, empty volume.
+//! Resolves Swarm's template placeholders, such as `{{.Task.Slot}}`, as the engine does for a task.
 
 use std::sync::LazyLock;
 
 use regex::{Captures, Regex};
 use serde_json::Value;
-use skep_cluster::{Node, Service, Task};
+
+use crate::{Mount, Node, Service, TaskId};
 
 static ACTION: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\{\{(.*?)\}\}").expect("the pattern is valid"));
 /// Matches a label in either notation, or any other field.
 static FIELD: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r#"index\s+\.Service\.Labels\s+"([^"]*)"|\.Service\.Labels\.(\w+)|\.\w+\.\w+"#)
+    Regex::new(r#"index\s+\.Service\.Labels\s+"([^"]*)"|\.Service\.Labels\.(\w+)|(?:\.\w+){2,}"#)
         .expect("the pattern is valid")
 });
 
-/// The objects whose values a command takes over.
-pub(super) struct Placeholders<'s> {
+/// The objects that provide the values for one task.
+#[derive(Clone, Copy)]
+pub struct Placeholders<'s> {
     pub service: &'s Service,
-    pub task: Option<&'s Task>,
+    /// The slot, which is ignored for a global service.
+    pub slot: u64,
+    /// `None` for a task that doesn't exist yet.
+    pub task: Option<&'s TaskId>,
     pub node: Option<&'s Node>,
 }
 
 impl Placeholders<'_> {
+    /// Returns `mount` as the task gets it.
+    pub fn resolve_mount(&self, mount: &Mount) -> Mount {
+        Mount {
+            source: self.resolve(&mount.source).into(),
+            target: self.resolve(&mount.target).into(),
+            device: self.resolve(&mount.device).into(),
+            ..mount.clone()
+        }
+    }
+
     /// Resolves the placeholders in every string of `value`.
     pub fn resolve_in(&self, value: &mut Value) {
         match value {
@@ -38,6 +50,10 @@ impl Placeholders<'_> {
     /// Resolves the placeholders in `text`. In an expression, each field becomes a string literal
     /// and the engine evaluates the rest.
     pub fn resolve(&self, text: &str) -> String {
+        if !text.contains("{{") {
+            return text.to_owned();
+        }
+
         let resolve_action = |action: &Captures<'_>| {
             let expression = action[1].trim();
             let only_field = FIELD.captures(expression).filter(|field| &field[0] == expression);
@@ -65,9 +81,11 @@ impl Placeholders<'_> {
             ".Service.Name" => service.name.to_string(),
             ".Node.ID" => self.node?.id.to_string(),
             ".Node.Hostname" => self.node?.hostname.to_string(),
-            ".Task.ID" => self.task?.id.to_string(),
+            ".Node.Platform.OS" => self.node?.os.to_string(),
+            ".Node.Platform.Architecture" => self.node?.arch.to_string(),
+            ".Task.ID" => self.task?.to_string(),
             ".Task.Slot" => self.slot()?,
-            ".Task.Name" => format!("{}.{}.{}", service.name, self.slot()?, self.task?.id),
+            ".Task.Name" => format!("{}.{}.{}", service.name, self.slot()?, self.task?),
             _ => return None,
         })
     }
@@ -77,7 +95,7 @@ impl Placeholders<'_> {
         if self.service.mode.is_global() {
             Some(self.node?.id.to_string())
         } else {
-            Some(self.task.map_or(1, |task| task.slot).to_string())
+            Some(self.slot.to_string())
         }
     }
 }
