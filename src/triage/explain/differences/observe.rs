@@ -134,7 +134,7 @@ pub(super) fn outside_services<'s>(
     entries.map(|entry| {
         // The first event of a node has only its ID.
         let name = match &entry.subject {
-            Subject::Node(id) => store.node_label(id).into(),
+            Subject::Node(id) if store.node(id).is_some() => store.node_label(id).into(),
             _ => entry.name.clone(),
         };
         let observation = Observation::event(Fact::Changed(entry.text.to_string()), entry.at);
