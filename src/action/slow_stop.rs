@@ -6,11 +6,10 @@
 
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
 use skep_base::text::shell_quote;
 use skep_cluster::{
     AuditResult, ServiceId, Task,
-    spec::{STOPPED_FOR_UPDATE_LABEL, STOPPED_LABEL, is_stopped_for_update, undo_stop},
+    spec::{is_stopped_for_update, stop_for_update, undo_stop},
 };
 use skep_engine::EngineError;
 
@@ -32,7 +31,7 @@ impl Executor {
         let mut stopped = step.before.clone();
         let mut version = step.version;
         if !is_stopped_for_update(&stopped) {
-            mark_stopped(&mut stopped);
+            stop_for_update(&mut stopped);
             let stop = Step { after: stopped.clone(), ..scaling(step, Change::Stop, 0) };
             match self.apply_part(&stop).await {
                 Outcome::Applied { version: written, .. } => version = written,
@@ -100,11 +99,4 @@ impl Executor {
 fn scaling(step: &Step, change: Change, replicas: u64) -> Step {
     let command = format!("docker service scale {}={replicas}", shell_quote(&step.name));
     Step { change, command, diff: Vec::new(), ..step.clone() }
-}
-
-/// Stops a service with one replica, so that both `skep service start` and the next update start it.
-fn mark_stopped(spec: &mut Value) {
-    spec["Mode"]["Replicated"]["Replicas"] = 0.into();
-    spec["Labels"][STOPPED_LABEL] = "1".into();
-    spec["Labels"][STOPPED_FOR_UPDATE_LABEL] = "true".into();
 }

@@ -18,7 +18,7 @@ pub const STOPPED_CONSTRAINT: &str = "node.id==skep.stopped";
 /// The service label that holds the ID of the node with a stopped service's local data.
 pub const STOPPED_NODE_LABEL: &str = "skep.stopped.node";
 /// The service label that marks a stop which precedes an update. Any later update ends that stop.
-pub const STOPPED_FOR_UPDATE_LABEL: &str = "skep.stopped.for-update";
+const STOPPED_FOR_UPDATE_LABEL: &str = "skep.stopped.for-update";
 /// The value of [`STOPPED_NODE_LABEL`] if the stop could not tell which node has the data.
 pub const UNKNOWN_NODE: &str = "unknown";
 /// The service label that holds the constraint that a start added.
@@ -45,6 +45,20 @@ pub fn is_stopped_spec(spec: &Value) -> bool {
 /// Returns true if an update has stopped the service, and has not finished.
 pub fn is_stopped_for_update(spec: &Value) -> bool {
     is_stopped_spec(spec) && !spec["Labels"][STOPPED_FOR_UPDATE_LABEL].is_null()
+}
+
+/// Stops a service with one replica, so that both `skep service start` and the next update start it.
+pub fn stop_for_update(spec: &mut Value) {
+    if let Some(replicas) = spec.pointer_mut(REPLICAS) {
+        *replicas = 0.into();
+    }
+    if let Value::Object(fields) = spec {
+        let mut labels =
+            fields.get("Labels").and_then(Value::as_object).cloned().unwrap_or_default();
+        labels.insert(STOPPED_LABEL.into(), "1".into());
+        labels.insert(STOPPED_FOR_UPDATE_LABEL.into(), "true".into());
+        fields.insert("Labels".into(), labels.into());
+    }
 }
 
 /// Returns the replica count that a stopped replicated service starts with.

@@ -227,7 +227,9 @@ fn rollback_does_not_blame_the_image_for_a_failing_mount() {
     c.last().previous_template = Some(1);
     let mut c = c.task(1, TaskState::Rejected, "bind source path does not exist: /srv/queue", 30);
     for task in &mut c.tasks {
-        std::sync::Arc::make_mut(&mut task.spec).image = "api:1".into();
+        let spec = std::sync::Arc::make_mut(&mut task.spec);
+        spec.image = "api:1".into();
+        spec.mounts = Default::default();
     }
     let mut document = document("web", 2);
     document.previous = Some(document.spec.clone());

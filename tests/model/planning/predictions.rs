@@ -107,7 +107,10 @@ fn volume_that_cannot_be_left_behind_causes_no_warning() {
     let mut sharing = spec(&[]);
     sharing["Labels"] = json!({ "skep.overlap": "allow" });
     let scaled = plan_service(&local, &sharing, &Change::Scale(ScaleTo::Exactly(2)));
-    let shared = plan_service(&database("nfs"), &spec(&[]), &Change::Force);
+    let mut on_share = spec(&[]);
+    on_share["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["VolumeOptions"] =
+        json!({ "DriverConfig": { "Name": "nfs" } });
+    let shared = plan_service(&database("nfs"), &on_share, &Change::Force);
     for plan in [pinned, scaled, shared] {
         assert!(
             !warns_about_volume(&plan) && plan.confirm == ConfirmMode::Yes,
@@ -135,6 +138,7 @@ fn start_warns_about_the_volume_if_the_stop_recorded_no_node() {
         stopped["Mode"]["Replicated"]["Replicas"] = 0.into();
         c.tasks.clear();
         c.last().mode = Mode::Replicated(0);
+        c.last().labels = [("skep.stopped".into(), "1".into())].into();
         let plan = plan_service(&c, &stopped, &Change::Start);
         assert_eq!(warns_about_volume(&plan), warns, "{:?}", plan.warnings);
     }

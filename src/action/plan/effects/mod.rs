@@ -4,6 +4,7 @@
 //! update, edit, rollback, deploy) or an eviction (drain, label or role change). A plan that stops
 //! or starts tasks in another way uses `Turnover`, which holds the checks that all of them share.
 
+mod assessment;
 mod cause;
 mod creation;
 mod data;
@@ -31,6 +32,11 @@ mod uptime;
 pub(super) mod volumes;
 mod wiring;
 
+pub use self::{
+    assessment::{assess_handover, assess_node_loss},
+    health_gap::HealthGap,
+    uptime::{RequestGap, Uptime},
+};
 pub(super) use self::{
     creation::predict_new_service,
     interrupted_updates::interrupted_update_risks,
@@ -42,9 +48,4 @@ pub(super) use self::{
     turnover::{Placer, RolloutOrder, Turnover},
     update::{SpecUpdate, replaces_tasks},
     wiring::WiringChange,
-};
-pub use self::{
-    health_gap::HealthGap,
-    turnover::{assess_handover, assess_node_loss},
-    uptime::{RequestGap, Uptime},
 };

@@ -69,7 +69,9 @@ fn faults(fields: &Value) -> Vec<SpecFault> {
 fn store_with(contents: [NodeContents; 2]) -> Store {
     let nodes = ["id-of-m1", "id-of-n2"].map(NodeId::from).into_iter().zip(contents).collect();
     let mut store = swarm().store();
-    store.apply(Delta::NodeFacts(NodeFacts { nodes, ..NodeFacts::default() }.into()), NOW);
+    let image_volumes = store.tasks().map(|task| (task.spec.image.clone(), Vec::new())).collect();
+    let facts = NodeFacts { nodes, image_volumes, ..NodeFacts::default() };
+    store.apply(Delta::NodeFacts(facts.into()), NOW);
     store
 }
 

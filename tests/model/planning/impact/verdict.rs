@@ -11,7 +11,8 @@ impl Setup {
     }
 
     /// Records that both nodes have been read and have the image.
-    pub(super) fn checked(self) -> Self {
+    pub(super) fn checked(mut self) -> Self {
+        self.facts.image_volumes.entry(IMAGE.into()).or_default();
         let images = || vec![image("sha256:a", &[IMAGE])];
         self.images("w1", images()).images("m1", images())
     }
