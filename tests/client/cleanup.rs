@@ -143,6 +143,27 @@ async fn prune_keeps_an_image_that_is_deployed_while_the_plan_is_open() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn removal_keeps_a_volume_that_comes_into_use_while_the_plan_is_open() {
+    let (demo, _dir) = serve("calm", &[]);
+    let mut live = HeadlessUi::start(&demo, false);
+    live.wait_until_loaded().await;
+    live.command("volumes").await;
+    live.keys("/shop_db_data_old\r").await;
+    live.wait_for("Volumes 1/").await;
+    live.key(KeyCode::Delete, KeyModifiers::NONE).await;
+    live.wait_for("Plan: remove volume").await;
+
+    let create = "service create --name late --replicas 0 --mount src=shop_db_data_old,dst=/data \
+        --no-resolve-image --detach --yes shop/api:1.6";
+    let (code, out, err) = run(&demo, create).await;
+    assert_eq!(code, 0, "{out}{err}");
+
+    live.keys("shop_db_data_old\r").await;
+    live.wait_for("late").await;
+    assert!(writes(&demo).iter().all(|write| !write.starts_with("DELETE ")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn volume_is_measured_removed_by_name_and_audited() {
     let (demo, _dir) = serve("calm", &[]);
     let mut live = HeadlessUi::start(&demo, false);

@@ -74,6 +74,7 @@ mod sent;
 mod service_commands;
 mod shell;
 mod stacks;
+mod stored_data;
 mod swarm_page;
 mod tasks;
 mod tools;

@@ -5,8 +5,8 @@ use super::{
     drain_restarts, drift_override, form, forward, host_tools, hostile, hosts, lab::Lab,
     log_search, logins, logs, losses, maintenance, monitor, networks, node_reach, nodes, notation,
     objects, plans, production, proxy, quorum, reach, registry, releases, rollouts, rotation, sent,
-    service_commands, shell, stacks, swarm_page, tasks, triage, usage, versions, virtual_machine,
-    volume_files, volumes, watching, wiring, writes,
+    service_commands, shell, stacks, stored_data, swarm_page, tasks, triage, usage, versions,
+    virtual_machine, volume_files, volumes, watching, wiring, writes,
 };
 
 pub struct Scenario {
@@ -104,6 +104,14 @@ pub const REGULAR: &[Scenario] = &[
     shared(
         "losses: --yes keeps the values and ports of a stack",
         losses::yes_keeps_the_values_and_ports_of_a_stack,
+    ),
+    shared(
+        "losses: a prune keeps the volumes of every spec",
+        stored_data::prune_keeps_the_volumes_of_every_spec,
+    ),
+    shared(
+        "losses: an incomplete backup or export fails",
+        stored_data::incomplete_backups_and_exports_fail,
     ),
     shared(
         "losses: an unresolved tag of a pinned service is no success",

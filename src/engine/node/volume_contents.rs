@@ -43,6 +43,18 @@ impl Engine {
         })
     }
 
+    /// Returns the name of a volume that a plugin has mounted for the container, if there is one.
+    ///
+    /// # Errors
+    /// Fails if the request fails or the node does not have the container.
+    pub async fn plugin_volume_of(&self, container: &str) -> Result<Option<String>> {
+        let details = self.container_details(container, REQUEST_TIMEOUT).await?;
+        let mut mounts = details.mounts.into_iter().flatten();
+        let of_plugin =
+            mounts.find(|mount| !matches!(mount.driver.as_deref(), None | Some("" | "local")));
+        Ok(of_plugin.and_then(|mount| mount.name))
+    }
+
     /// Looks into the volumes that each container has at the paths that go with it.
     pub async fn check_mounted_volumes(
         &self,

@@ -452,3 +452,18 @@ fn backup_to_dated_files_never_pins_a_service_that_has_left_older_rows_behind() 
     }
     assert!(pinned > seeds.len() / 5 && unpinned > seeds.len() / 5, "{pinned} {unpinned}");
 }
+
+#[test]
+fn host_that_joins_again_has_the_data_of_its_old_node() {
+    let mut c = crate::cluster_fixture::cluster().manager("m1").node("w1").service("db", 0);
+    c.last().mounts[0].driver = "local".into();
+    c.last().constraints = vec!["node.hostname==w1".into()];
+    let mut c = c.task(1, TaskState::Shutdown, "", 3_600);
+    let old = NodeId::from("removed-node");
+    c.tasks[0].node = Some(old.clone());
+
+    let holder = |c: &Cluster| c.store().current_id_of_host(&old, &c.services[0]);
+    assert_eq!(holder(&c), old, "a node that was already a member is another host");
+    c.nodes[1].created = Some(ago(60));
+    assert_eq!(holder(&c), c.nodes[1].id);
+}

@@ -238,6 +238,29 @@ fn only_workers_that_are_not_ready_can_be_removed() {
 }
 
 #[test]
+fn removal_names_what_depends_on_the_node() {
+    let mut c = cluster().manager("m1").node("w1").node("w2").service("db", 1);
+    c.last().mounts[0].driver = "local".into();
+    c.last().constraints = vec!["node.hostname==w1".into()];
+    c.tasks[0].node = Some(c.nodes[1].id.clone());
+    c.nodes[2].labels.clear();
+    let c = c.down("w1", "heartbeat failure").down("w2", "heartbeat failure");
+
+    let pinned = plan(&c, "w1", NodeChange::Remove);
+    assert!(warns!(pinned, Risk::LastEligibleNode { services } if services[..] == ["db"]));
+    assert!(warns!(pinned, Risk::DataStaysOnNode { places } if places[..] == ["data of db"]));
+    assert!(warns!(pinned, Risk::NodeLabelsDeleted { labels } if labels[..] == ["disk=ssd"]));
+
+    let unused = plan(&c, "w2", NodeChange::Remove);
+    assert!(!warns!(
+        unused,
+        Risk::LastEligibleNode { .. }
+            | Risk::DataStaysOnNode { .. }
+            | Risk::NodeLabelsDeleted { .. }
+    ));
+}
+
+#[test]
 fn label_change_shows_its_flags_and_warns_about_constraints() {
     let mut c = three_manager_cluster();
     c.last().constraints = vec!["node.labels.zone==a".into()];
