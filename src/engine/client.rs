@@ -19,9 +19,9 @@ use crate::connect::{Connector, Endpoint, Transport};
 
 /// The oldest supported API version (Docker 20.10), which introduced service status counts.
 pub(super) const API_MIN: &str = "1.41";
-/// The newest supported API version (Engine 29.7). The engine drops spec fields that are newer
+/// The newest supported API version (Engine 29.10). The engine drops spec fields that are newer
 /// than the API version of a write, so this constant must keep up with new engine releases.
-pub(super) const API_MAX: &str = "1.55";
+pub(super) const API_MAX: &str = "1.57";
 
 /// The time and bandwidth that one response consumed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

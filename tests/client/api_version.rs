@@ -29,12 +29,12 @@ fn fail_inspect(line: &str) -> Option<ProxyAction> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn client_uses_the_engine_version_up_to_1_55() {
+async fn client_uses_the_engine_version_up_to_1_57() {
     let (demo, _dir) = serve("calm", &[]);
     let proxy = MockProxy::new(demo.socket());
     let info = proxy.get_body("/info").await;
     for (offered, expected) in
-        [("1.41", "1.41"), ("1.52", "1.52"), ("1.55", "1.55"), ("1.60", "1.55")]
+        [("1.41", "1.41"), ("1.52", "1.52"), ("1.57", "1.57"), ("1.60", "1.57")]
     {
         let headers = format!("Api-Version: {offered}\r\nContent-Length: {}", info.len());
         let response = format!("HTTP/1.1 200 OK\r\n{headers}\r\n\r\n{info}");
