@@ -82,6 +82,8 @@ fn cases() -> Vec<(&'static str, Value, Value, &'static str)> {
         ("LogDriver", log("json-file", "max-size", "big"), log("json-file", "max-size", "1.5 MiB"), "max-size=big"),
         ("LogDriver", log("json-file", "max-size", "0"), log("local", "max-size", "0"), "max-size=0"),
         ("LogDriver", log("json-file", "max-file", "0"), log("json-file", "cache-disabled", "true"), "max-file=0"),
+        ("LogDriver", log("local", "max-file", "1"), log("json-file", "max-file", "1"), "max-file=1"),
+        ("LogDriver", log("local", "max-file", "0"), json!({ "Name": "local", "Options": { "max-file": "1", "compress": "false" } }), "max-file=0"),
         ("LogDriver", log("syslog", "mode", "x"), log("none", "mode", "x"), "mode=x"),
         ("LogDriver", logs(json!({ "compress": "true", "max-file": "1" })), logs(json!({ "compress": "true" })), "compress=true"),
     ]

@@ -1,6 +1,7 @@
 //! The log options that a node rejects.
 //!
-//! A node adds the defaults from its `daemon.json`, so a missing option is never an error here.
+//! A node adds the defaults from its `daemon.json`, so a missing option is an error only if the
+//! driver's own default can't work.
 
 use serde_json::Value;
 
@@ -79,14 +80,22 @@ fn rotation_problem(driver: &str, key: &str, value: &str, options: &Value) -> Op
         },
         "max-file" => match value.parse::<u64>() {
             Err(_) => Some("is not a number of files"),
+            // The local driver compresses by default, and only rotated files can be compressed.
+            Ok(0 | 1) if driver == "local" && !turns_compression_off(options) => {
+                Some("needs compress=false")
+            }
             Ok(count) => (count == 0 && !allows_zero).then_some("must be at least 1"),
         },
-        "compress" if is_among(TRUE_VALUES, value) => {
-            (options["max-file"] == "1").then_some("needs a max-file of at least 2")
-        }
+        "compress" if is_among(TRUE_VALUES, value) => (driver != "local"
+            && options["max-file"] == "1")
+            .then_some("needs a max-file of at least 2"),
         "compress" if !is_among(FALSE_VALUES, value) => Some("must be true or false"),
         _ => None,
     }
+}
+
+fn turns_compression_off(options: &Value) -> bool {
+    options["compress"].as_str().is_some_and(|value| is_among(FALSE_VALUES, value))
 }
 
 /// Returns the number in a size such as `10m` or `1.5 MiB`, without its unit.
