@@ -132,6 +132,11 @@ fn any_write_resumes_a_paused_update() {
             assert_eq!(text.starts_with("2 running tasks are replaced"), is_paused, "{text}");
             assert_eq!(typed, is_paused);
         }
+        for change in [Change::Stop, Change::Scale(ScaleTo::Exactly(0))] {
+            let (_, warnings, _) = describe_plan(&c, &replicated(4), &change);
+            let resumes = |risk: &Risk| matches!(risk, Risk::ResumesPausedUpdate { .. });
+            assert!(!warnings.iter().any(resumes), "no task is left to replace: {warnings:?}");
+        }
         let (_, warnings, typed) = describe_plan(&c, &replicated(4), &Change::Image("a:3".into()));
         let expected = warnings.iter().any(|risk| matches!(risk, Risk::ResumesPausedUpdate { .. }));
         assert!(!expected && !typed, "a new image replaces every task: {warnings:?}");

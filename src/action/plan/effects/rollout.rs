@@ -32,9 +32,10 @@ impl SpecUpdate<'_> {
             placement.stalled_after.unwrap_or_else(|| self.outdated_tasks(service, store));
 
         let mut risks: Vec<Risk> = self.scale_to_zero_risk(service, store).into_iter().collect();
-        if !self.replaces_tasks()
-            && let Some(tasks) = count_outdated_in_paused_update(service, store)
-        {
+        // A task that stops is not replaced.
+        let paused = count_outdated_in_paused_update(service, store).unwrap_or(0);
+        let tasks = paused.min(self.surviving_tasks(service, store));
+        if !self.replaces_tasks() && tasks > 0 {
             risks.push(Risk::ResumesPausedUpdate { tasks });
         }
         let with_old_ports = self.count_tasks(TaskMatch::KeepsOldPorts, service, store);
@@ -96,7 +97,9 @@ impl SpecUpdate<'_> {
 
         let progress = store.service_progress(service);
         let is_idle = running(service, store) == 0 && progress.is_satisfied();
-        if is_idle && progress.idle.waiting > 0 {
+        if service.is_cron_job() && running(service, store) == 0 {
+            None
+        } else if is_idle && progress.idle.waiting > 0 {
             Some(Risk::NextRunCanceled)
         } else if is_idle && progress.idle.done > 0 {
             None
