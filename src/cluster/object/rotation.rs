@@ -5,6 +5,10 @@
 
 use std::sync::Arc;
 
+use serde_json::Value;
+
+use crate::spec::{items, variables};
+
 /// The label that holds the full name of the secret or config that an object is a version of.
 pub const FAMILY_LABEL: &str = "skep.rotation.family";
 /// The number of hex digits in the hash of a version's name.
@@ -65,6 +69,47 @@ fn strip_version(name: &str) -> &str {
     let has_digit = tail.bytes().any(|b| b.is_ascii_digit());
     let is_hash = tail.len() >= 6 && has_digit && tail.bytes().all(|b| b.is_ascii_hexdigit());
     if (is_number || is_hash) && !stem.is_empty() { stem } else { name }
+}
+
+/// The first words of the variables from which database images take their initial passwords.
+const DATABASE_PREFIXES: [&str; 9] = [
+    "POSTGRES_",
+    "POSTGRESQL_",
+    "MYSQL_",
+    "MARIADB_",
+    "MONGO_INITDB_",
+    "MONGODB_",
+    "MSSQL_",
+    "RABBITMQ_DEFAULT_",
+    "DOCKER_INFLUXDB_INIT_",
+];
+
+/// Returns the secrets that the database with this `spec` reads only when it initializes its data.
+/// Each has the variable that names its file, and its ID.
+pub fn initial_passwords(spec: &Value) -> Vec<(&str, &str)> {
+    let secrets = items(&spec["TaskTemplate"]["ContainerSpec"]["Secrets"]);
+    let mut found = Vec::new();
+    for (name, path) in variables(spec) {
+        let Some(prefix) = DATABASE_PREFIXES.iter().find(|p| name.starts_with(*p)) else {
+            continue;
+        };
+        // Clients such as Nextcloud use the same variables, but also name the server.
+        let names_server = |other: &str| {
+            other.strip_prefix(prefix).is_some_and(|rest| matches!(rest, "HOST" | "SERVER"))
+        };
+        let is_password = name.ends_with("_PASSWORD_FILE") || name.ends_with("_PASS_FILE");
+        if !is_password || variables(spec).any(|(other, _)| names_server(other)) {
+            continue;
+        }
+
+        let is_mounted_there = |secret: &&Value| {
+            let target = secret["File"]["Name"].as_str();
+            target == Some(path) || target.is_some() && target == path.strip_prefix("/run/secrets/")
+        };
+        let id = secrets.iter().find(is_mounted_there).and_then(|s| s["SecretID"].as_str());
+        found.extend(id.map(|id| (name, id)));
+    }
+    found
 }
 
 #[cfg(test)]

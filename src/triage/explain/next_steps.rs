@@ -5,7 +5,10 @@ use skep_base::sort::SharedSort;
 use skep_cluster::{Availability, Service, ServiceId, Store, Subject, spec::differences};
 
 use crate::{
-    facts::{observations::failing_replica, rollback::has_temporary_previous_spec},
+    facts::{
+        initial_password::undo_rotation_advice, observations::failing_replica,
+        rollback::has_temporary_previous_spec,
+    },
     problem::{
         CauseEdge, Caution, Certainty, Family, Fix, Lead, Problem, Remedy, RuleId, Setting,
         fix::command_name,
@@ -108,6 +111,11 @@ pub fn next_steps(store: &Store, problem: &Problem) -> Vec<NextStep> {
     let for_leads = problem.leads.iter().filter_map(|lead| look_at(store, lead));
     ranked.extend(for_leads.chain(restart).map(|step| (Rank::Estimate, step)));
     ranked.retain(|(_, step)| is_justified(problem, step.remedy));
+    if let Some(advice) = undo_rotation_advice(store, problem) {
+        // Changing one service would leave the others with the rejected password.
+        ranked.retain(|(_, step)| !matches!(step.remedy, Remedy::Rollback | Remedy::Force));
+        ranked.push((Rank::Exact, remedy_step(store, problem, Remedy::Manual, &advice)));
+    }
     ranked.extend(probe_step(store, problem).map(|step| (Rank::Last, step)));
     ranked.shared_sort_by_key(|(rank, _)| *rank);
 

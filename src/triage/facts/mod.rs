@@ -5,6 +5,7 @@ pub(crate) mod blocked_work;
 pub(super) mod context;
 pub mod error_class;
 pub mod errors;
+pub(super) mod initial_password;
 pub(super) mod observations;
 pub(super) mod onset_window;
 pub mod periods;

@@ -747,6 +747,36 @@ fn server_that_rejects_a_crashing_client_is_blamed_unless_that_client_is_new() {
 }
 
 #[test]
+fn rotation_that_a_database_ignores_is_undone_as_a_whole() {
+    const REJECTED: &str = "FATAL: password authentication failed for user \"shop\"";
+    let offers = |variable: &str| {
+        let mut shop = failing_in_app().logs_since(APP, REJECTED, 60).logs_since(DB, REJECTED, 60);
+        shop.cluster = shop.cluster.secret("pw-0a1b2c3d");
+        let secret = shop.cluster.secrets.last_mut().unwrap();
+        secret.created = Some(ago(70));
+        let reference = Reference { id: secret.id.clone(), name: secret.name.clone() };
+
+        for name in [APP, DB] {
+            let service = shop.cluster.services.iter_mut().find(|s| *s.name == *name).unwrap();
+            let mut spec: Value = serde_json::from_str(&service.spec).unwrap();
+            let container = &mut spec["TaskTemplate"]["ContainerSpec"];
+            container["Secrets"] =
+                json!([{ "SecretID": reference.id.as_str(), "File": { "Name": "pw" } }]);
+            if name == DB {
+                container["Env"] = json!([format!("{variable}=/run/secrets/pw")]);
+            }
+            service.spec = spec.to_string().into();
+            service.secrets = vec![reference.clone()];
+            shop = shop.changed(name, 65, "TaskTemplate/ContainerSpec/Secrets", json!([]));
+        }
+        [Remedy::Manual, Remedy::Rollback].map(|remedy| shop.offers(remedy))
+    };
+    assert_eq!(offers("POSTGRES_PASSWORD_FILE"), [true, false]);
+    let [undoes_rotation, _] = offers("REDIS_PASSWORD_FILE");
+    assert!(!undoes_rotation, "Redis reads its password at every start");
+}
+
+#[test]
 fn crashing_neighbor_is_a_lead_only_if_it_is_down() {
     let lead_count = |keeps_a_task: bool| {
         let mut shop = Shop { last_line: "panic: connection refused", ..healthy() };
