@@ -18,6 +18,7 @@ use super::{
     docker_cli::{docker_command, staged_path, warnings},
     encoding::is_active,
     input::display_name,
+    limits::check_content_sizes,
     query::{NO_SOCKET, QueryOutput, capture},
     record_files,
     socket::RecordingSocket,
@@ -119,6 +120,8 @@ pub(super) async fn record(
             attachments: attachments(&conversion, deploy, variables).await?,
             ..DeployOptions::from_text(&deploy.stack, conversion.text.clone())
         };
+        let file = parse_output(conversion.text.clone());
+        check_content_sizes(&converted, variables, file.document().as_slice()).await?;
         recording = match record_files(engine, &converted, variables).await {
             Ok(recording) => recording,
             Err(error) => return Err(compose.explain(error, &output.stderr).await),

@@ -12,6 +12,7 @@ mod encoding;
 mod env_file;
 mod input;
 mod interpolation;
+mod limits;
 mod pending_removal;
 mod query;
 mod request_log;
@@ -61,6 +62,7 @@ pub async fn record(engine: &Engine, deploy: &DeployOptions) -> Result<Recording
     let mut sources = ComposeFiles::load(deploy).await?;
     let variables = &Variables::load(deploy).await?;
     encoding::check_env_files(deploy, variables, &mut sources).await?;
+    limits::check_port_counts(deploy, variables, &sources.all()).await?;
     let files = sources.named();
     if deploy.compose_spec {
         let recording = compose::record(engine, deploy, variables, &sources).await?;
@@ -69,6 +71,7 @@ pub async fn record(engine: &Engine, deploy: &DeployOptions) -> Result<Recording
         return Ok(Recording { container_names, private_values, ..recording });
     }
 
+    limits::check_content_sizes(deploy, variables, &files).await?;
     let recorded = record_files(engine, &sources.with_same_version(deploy), variables).await;
     let mut recording = match recorded {
         Ok(recording) => recording,
