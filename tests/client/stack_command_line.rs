@@ -104,8 +104,8 @@ async fn docker_pipeline_runs_with_only_yes_added() {
     let (demo, dir) = serve("calm", &[]);
     let host = host(&demo);
     let dir = dir.path();
-    let script = "stack up -d -c s.yml one --yes && DOCKER_CONTEXT=other stack deploy \
-        --detach=false -q -c s.yml two --yes";
+    let script = "export SKEP_TEST_PW=quince; stack up -d -c s.yml one --yes && \
+        DOCKER_CONTEXT=other stack deploy --detach=false -q -c s.yml two --yes";
     let (code, out, err) = shell(&host, dir, script).await;
     assert!(code == 0 && err.contains(&host), "{out}{err}");
 

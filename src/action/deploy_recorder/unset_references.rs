@@ -6,12 +6,16 @@ use std::{
 };
 
 use serde_norway::Value;
+use skep_cluster::looks_secret;
 
 use super::{
-    interpolation::unset_variables,
+    interpolation::{Token, tokens, unset_variables},
     variables::{References, strings},
 };
-use crate::plan::{ComposeSetting, Fallback, UnsetReference};
+use crate::{
+    plan::{ComposeSetting, Fallback, UnsetReference},
+    spec::mask_text,
+};
 
 /// The Compose keys that accept an empty value, each with the fields of the spec that it sets.
 const FIELDS: [(&str, &str); 11] = [
@@ -71,8 +75,11 @@ pub(super) fn find(
                 if variables.is_empty() && fallbacks.is_empty() {
                     references.remove(&key);
                 } else {
-                    references
-                        .insert(key, UnsetReference { service, setting, variables, fallbacks });
+                    let mut passwords = variables.clone();
+                    passwords.retain(|variable| is_password(variable, &setting, &value));
+                    let reference =
+                        UnsetReference { service, setting, variables, passwords, fallbacks };
+                    references.insert(key, reference);
                 }
             }
         }
@@ -88,6 +95,37 @@ fn required_variables(setting: &ComposeSetting, value: &Value) -> BTreeSet<Strin
         ComposeSetting::Image | ComposeSetting::Number { .. } => BTreeSet::new(),
         _ => References::required_in(value),
     }
+}
+
+/// Returns true if `variable` stands for a password, by its name or by its position in `value`.
+fn is_password(variable: &str, setting: &ComposeSetting, value: &Value) -> bool {
+    const SAMPLE: &str = "sample7";
+    if looks_secret(variable, SAMPLE) {
+        return true;
+    }
+
+    let text = strings(value).join(" ");
+    let with_variable_as = |replacement: &str| {
+        let expand = |token| match token {
+            Token::Text(text) => text,
+            Token::Variable { name, .. } if name == variable => replacement,
+            Token::Variable { .. } => "",
+        };
+        String::from_iter(tokens(&text).into_iter().map(expand))
+    };
+    let filled = with_variable_as(SAMPLE);
+    // A URL is secret as a whole, also if the variable is only its host.
+    if filled.split(' ').any(|word| word.contains(SAMPLE) && word.contains("://")) {
+        return filled.contains(&format!(":{SAMPLE}@"));
+    }
+    if let ComposeSetting::Variable(name)
+    | ComposeSetting::ContainerLabel(name)
+    | ComposeSetting::ServiceLabel(name) = setting
+        && with_variable_as("").is_empty()
+    {
+        return looks_secret(name, SAMPLE);
+    }
+    !mask_text(&filled).contains(SAMPLE)
 }
 
 /// Returns the defaults that take the place of unset variables in `value`.

@@ -84,6 +84,8 @@ impl Variables {
         variables.shared_sort_by_key(|(_, value)| Reverse(value.len()));
         variables.into_iter().fold(message.to_owned(), |message, (name, value)| {
             let message = message.replace(&format!("{value:?}"), &format!("\"${{{name}}}\""));
+            // Docker 29.8 and newer put a value that the schema rejects in single quotes.
+            let message = message.replace(&format!("'{value}'"), &format!("'${{{name}}}'"));
             match value.len() {
                 MIN_UNQUOTED_LEN.. => message.replace(value, &format!("${{{name}}}")),
                 _ => message,
@@ -245,5 +247,6 @@ services:
             Variables([("PW".into(), "hunter2".into()), ("N".into(), "1".into())].into());
         let redacted = variables.redact(r#"line 1: parsing "1": bad port hunter2"#);
         assert_eq!(redacted, r#"line 1: parsing "${N}": bad port ${PW}"#);
+        assert_eq!(variables.redact("a.mode: '1' is not valid"), "a.mode: '${N}' is not valid");
     }
 }

@@ -1,15 +1,21 @@
-//! Finds the values that a deploy empties or resets because their variables are not set.
+//! Finds the values that a deploy empties or resets, and the passwords that it leaves empty, because
+//! their variables are not set.
 
 use std::{collections::BTreeSet, fmt};
 
 use serde_json::Value;
 use skep_base::text::name_list;
 use skep_cluster::{
-    Drift, looks_secret,
-    spec::{plain_text, select, variables},
+    Drift, is_harmless_variable, looks_secret,
+    spec::{items, plain_text, select, variables},
 };
 
 use super::{Recording, StackAction, StackChange, StackWarning};
+use crate::spec::{StackObject, mask_text};
+
+/// The Compose keys, other than variables and labels, whose text may hold a password.
+const FREE_TEXT_KEYS: [&str; 5] =
+    ["command", "entrypoint", "healthcheck", "logging", "driver_opts"];
 
 /// A part of a service that a Compose file sets.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,6 +46,8 @@ pub struct UnsetReference {
     pub setting: ComposeSetting,
     /// The variables without a default.
     pub variables: BTreeSet<String>,
+    /// Those of `variables` that stand for a password.
+    pub passwords: BTreeSet<String>,
     pub fallbacks: Vec<Fallback>,
 }
 
@@ -57,7 +65,7 @@ pub struct Fallback {
 pub struct DefaultedValue {
     pub settings: Vec<String>,
     pub variables: BTreeSet<String>,
-    /// True if one of the running values looks like a password or a key.
+    /// True if one of the running values may be a password or a key.
     pub replaces_secret: bool,
 }
 
@@ -97,6 +105,8 @@ impl Fallback {
 pub struct EmptiedValue {
     pub settings: Vec<String>,
     pub variables: BTreeSet<String>,
+    /// False if the settings only leave passwords empty, and had no value to lose.
+    pub is_lost: bool,
 }
 
 impl ComposeSetting {
@@ -111,9 +121,40 @@ impl ComposeSetting {
         new_len < old_len
     }
 
-    fn is_secret_in(&self, spec: &Value) -> bool {
-        let (Self::Variable(name) | Self::PassedVariable(name)) = self else { return false };
-        self.texts_in(spec).iter().any(|value| looks_secret(name, value))
+    /// Returns true if skep would hide the value in `spec` that `fallback` replaces.
+    fn is_hidden_in(&self, spec: &Value, fallback: &Fallback) -> bool {
+        let values = self.texts_in(spec);
+        let name = match self {
+            Self::Variable(name)
+            | Self::PassedVariable(name)
+            | Self::ContainerLabel(name)
+            | Self::ServiceLabel(name) => name,
+            Self::Field { key, .. } if FREE_TEXT_KEYS.contains(key) => *key,
+            Self::Field { .. } | Self::Number { .. } | Self::Image => return false,
+        };
+        // `${NAME:-}` is the way to allow an empty value, so it needs a sign of a password.
+        if fallback.default.is_empty() {
+            let is_secret =
+                |value: &String| looks_secret(name, value) || mask_text(value) != *value;
+            return looks_secret(&fallback.variable, "x") || values.iter().any(is_secret);
+        }
+        if let Self::Variable(_) | Self::PassedVariable(_) = self {
+            return values.iter().any(|value| !is_harmless_variable(name, value));
+        }
+        // Only the default shows what kind of value the variable has within a longer text.
+        !is_harmless_variable(&fallback.variable, &fallback.default)
+    }
+
+    /// Returns true if a write from the spec `before` to `after` sets this setting.
+    fn is_written(&self, before: &Value, after: &Value) -> bool {
+        let new = self.texts_in(after);
+        if let Self::PassedVariable(name) = self {
+            let lists_name = |spec: &Value| {
+                items(&spec["TaskTemplate"]["ContainerSpec"]["Env"]).iter().any(|line| line == name)
+            };
+            return new.is_empty() && lists_name(after) && !lists_name(before);
+        }
+        !new.is_empty() && new != self.texts_in(before)
     }
 
     fn texts_in(&self, spec: &Value) -> Vec<String> {
@@ -164,10 +205,11 @@ impl fmt::Display for EmptiedValue {
         let variables = name_list(self.variables.iter().map(String::as_str));
         let (verb, pronoun) =
             if self.variables.len() == 1 { ("is", "it") } else { ("are", "them") };
+        let effect = if self.is_lost { "A value is lost from" } else { "A password is empty in" };
         write!(
             f,
-            "A value is lost from {settings}, because {variables} {verb} not set. Export {pronoun}, \
-             or pass --env-file."
+            "{effect} {settings}, because {variables} {verb} not set. Export {pronoun}, or pass \
+             --env-file."
         )
     }
 }
@@ -188,8 +230,8 @@ impl fmt::Display for DefaultedValue {
 
 /// Warns if `change` empties values, or resets them to defaults, because variables are not set.
 pub(super) fn emptied_values(change: &StackChange, recording: &Recording) -> Vec<StackWarning> {
-    let is_rewritten = matches!(change.action, StackAction::Update | StackAction::Replace);
-    if !is_rewritten {
+    let is_written = !matches!(change.action, StackAction::Unchanged | StackAction::Remove);
+    if change.kind != StackObject::Service || !is_written {
         return Vec::new();
     }
 
@@ -201,11 +243,16 @@ pub(super) fn emptied_values(change: &StackChange, recording: &Recording) -> Vec
 }
 
 fn find_emptied(change: &StackChange, references: &[&UnsetReference]) -> Option<EmptiedValue> {
-    let mut value = EmptiedValue { settings: Vec::new(), variables: BTreeSet::new() };
-    for UnsetReference { setting, variables, .. } in references {
+    let mut value =
+        EmptiedValue { settings: Vec::new(), variables: BTreeSet::new(), is_lost: false };
+    for UnsetReference { setting, variables, passwords, .. } in references {
         if !variables.is_empty() && setting.is_emptied(&change.before, &change.after) {
             value.settings.push(setting.to_string());
             value.variables.extend(variables.iter().cloned());
+            value.is_lost = true;
+        } else if !passwords.is_empty() && setting.is_written(&change.before, &change.after) {
+            value.settings.push(setting.to_string());
+            value.variables.extend(passwords.iter().cloned());
         }
     }
     (!value.settings.is_empty()).then_some(value)
@@ -229,7 +276,8 @@ fn find_defaulted(
         let causes = Vec::from_iter(fallbacks.iter().filter(is_cause));
         if !is_manual && !causes.is_empty() {
             value.settings.push(setting.to_string());
-            value.replaces_secret |= setting.is_secret_in(&change.before);
+            value.replaces_secret |=
+                causes.iter().any(|cause| setting.is_hidden_in(&change.before, cause));
             value.variables.extend(causes.into_iter().map(|cause| cause.variable.clone()));
         }
     }
