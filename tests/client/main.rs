@@ -16,6 +16,7 @@ mod cleanup;
 mod clusters;
 mod compose;
 mod crashes;
+mod deployed_secrets;
 mod disclosure;
 mod docker_cli;
 mod docker_flags;

@@ -7,7 +7,7 @@ use skep::demo::Demo;
 use super::{compose::have_compose, docker_cli::have_docker, host, serve, support};
 
 /// Runs `skep stack LINE` on the file `s.yml` in `dir`. Returns the exit code and all output.
-async fn stack(demo: &Demo, dir: &Path, line: &str) -> (i32, String) {
+pub async fn stack(demo: &Demo, dir: &Path, line: &str) -> (i32, String) {
     let mut command = support::skep_command();
     command.current_dir(dir).args(["-H", &host(demo), "stack"]).args(line.split_whitespace());
     command.args(["t", "--resolve-image=never", "-c", "s.yml"]);
@@ -133,6 +133,107 @@ async fn yes_does_not_reset_a_password_to_its_default() {
     assert!(code == 1 && output.contains("T_PW is not set"), "{output}");
     assert_eq!(deploy("T_PW=plum-7731").await.0, 0, "another value may fall back");
     assert_eq!(deploy("T_PW=changeme").await.0, 0, "the default can be set on purpose");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn yes_does_not_reset_a_hidden_value_to_its_default() {
+    if !have_docker().await {
+        return;
+    }
+    for (settings, value, expected) in [
+        ("environment: ['DB_SENHA=${T_VAR:-troque}']", "quince", 1),
+        ("command: 'serve --key ${T_VAR:-changeme}'", "quince", 1),
+        ("command: 'serve --password=${T_VAR:-}'", "quince", 1),
+        ("labels: { users: '${T_VAR:-admin}' }", "quince", 1),
+        ("command: 'serve --port ${T_VAR_PORT:-80}'", "8080", 0),
+        ("environment: ['GREETING=${T_VAR:-}']", "hello", 0),
+        ("hostname: '${T_VAR:-web}'", "quince", 0),
+    ] {
+        let (demo, dir) = serve("calm", &[]);
+        let dir = dir.path();
+        write_service(dir, &format!("image: 'lab/app:1.1', {settings}"));
+        fs::write(dir.join("vars"), format!("T_VAR={value}\nT_VAR_PORT={value}")).unwrap();
+        assert_eq!(stack(&demo, dir, "deploy --yes --detach --env-file vars").await.0, 0);
+
+        let (code, output) = stack(&demo, dir, "deploy --yes --detach").await;
+        assert_eq!(code, expected, "{settings}: {output}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn yes_does_not_create_a_service_with_an_empty_password() {
+    if !have_docker().await {
+        return;
+    }
+    for (settings, expected) in [
+        ("environment: ['ADMIN_PASSWORD=${T_VAR}']", 1),
+        ("environment: ['SENHA=${T_PASSWORD}']", 1),
+        ("environment: ['DB_URL=postgres://shop:${T_VAR}@db/shop']", 1),
+        ("environment: [T_PASSWORD]", 1),
+        ("command: [redis-server, --requirepass, '${T_VAR}']", 1),
+        ("environment: ['ADMIN_PASSWORD=${T_VAR:-}']", 0),
+        ("environment: ['GREETING=${T_VAR}', T_DEBUG]", 0),
+        ("environment: ['DB_URL=postgres://shop:quince7@db/${T_VAR}']", 0),
+        ("command: [serve, --password, quince7, --name, '${T_VAR}']", 0),
+    ] {
+        let (demo, dir) = serve("calm", &[]);
+        write_service(dir.path(), &format!("image: 'lab/app:1.1', {settings}"));
+        let (code, output) = stack(&demo, dir.path(), "deploy --yes --detach").await;
+        let has_written = demo.requests().iter().any(|request| request.starts_with("POST"));
+        assert_eq!((code, has_written), (expected, expected == 0), "{settings}: {output}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn oversized_content_and_port_ranges_are_rejected_without_the_docker_cli() {
+    if !have_docker().await {
+        return;
+    }
+    let (demo, dir) = serve("calm", &[]);
+    let dir = dir.path();
+    fs::write(dir.join("600k"), vec![b'x'; 600_000]).unwrap();
+    for (ports, objects, error) in [
+        (
+            "80",
+            "secrets: { s: { file: '${T_VAR:-600k}' } }",
+            Some("600k: the content is too large"),
+        ),
+        ("80", "configs: { c: { file: /dev/zero } }", Some("/dev/zero: is a device")),
+        ("'2000-61999:2000-61999/udp'", "", Some("service a: publishes 60000 ports")),
+        ("'30000-30300:30000-30300/udp'", "configs: { c: { file: 600k } }", None),
+    ] {
+        let text = format!("services: {{ a: {{ image: app, ports: [{ports}] }} }}\n{objects}");
+        fs::write(dir.join("s.yml"), text).unwrap();
+        let (code, output) = stack(&demo, dir, "plan").await;
+        assert_eq!(code, if error.is_some() { 1 } else { 2 }, "{output}");
+        assert!(output.contains(error.unwrap_or_default()), "{output}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deploy_that_cannot_change_a_network_applies_the_rest_and_fails() {
+    if !have_docker().await {
+        return;
+    }
+    let (demo, dir) = serve("calm", &[]);
+    let dir = dir.path();
+    let run = async |line: &str, tag: &str, network: &str| {
+        let service = format!("{{ image: 'lab/app:{tag}', networks: [back] }}");
+        let text = format!("services: {{ a: {service} }}\nnetworks: {{ back: {{ {network} }} }}");
+        fs::write(dir.join("s.yml"), text).unwrap();
+        stack(&demo, dir, line).await
+    };
+    let deploy = "deploy --yes --detach";
+    assert_eq!(run(deploy, "1.0", "").await.0, 0);
+    assert_eq!(run("plan", "1.0", "driver: overlay").await.0, 0);
+
+    assert_eq!(run("plan", "1.0", "internal: true").await.0, 2);
+    assert_eq!(run(deploy, "1.0", "internal: true").await.0, 1);
+    assert_eq!(run(deploy, "1.1", "internal: true").await.0, 1);
+    assert_eq!(run("plan", "1.1", "").await.0, 0, "the image was applied");
+
+    let (code, output) = run(deploy, "1.1", "internal: true, name: back2").await;
+    assert_eq!(code, 0, "{output}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -144,6 +144,16 @@ async fn stack_can_be_planned_deployed_updated_and_removed() {
     std::fs::write(dir.path().join("pw.txt"), "other").unwrap();
     let before = demo.requests().len();
     let (code, out, err) = run_stack("deploy", &second, &["--yes"]).await;
+    assert!(code == 1 && err.contains("Deploy blocked: secret new_pw has changed"), "{out}{err}");
+    assert!(demo.requests()[before..].iter().all(|r| r.starts_with("GET")));
+
+    // Docker removes the secret's hash, so only the engine can compare the content.
+    std::fs::write(dir.path().join("pw.txt"), "secret").unwrap();
+    let deploy = ["-H", &host, "stack", "deploy", "--resolve-image=never", "-c", &first, "new"];
+    assert_eq!(run("docker", &deploy).await.0, 0);
+    std::fs::write(dir.path().join("pw.txt"), "other").unwrap();
+    let before = demo.requests().len();
+    let (code, out, err) = run_stack("deploy", &second, &["--yes"]).await;
     assert!(code == 1 && out.contains("✗ check secret new_pw: the file has changed"), "{out}{err}");
     assert!(
         err.contains("failed: check secret new_pw") && err.contains("not applied: deploy new_web"),
@@ -312,7 +322,9 @@ async fn deploy_with_a_changed_secret_leaves_no_unfinished_deploy() {
     let deploy = async |file: &str| {
         skep(&["-H", &host, "stack", "deploy", "new", "-c", file, "--yes"]).await
     };
-    assert_eq!(deploy(&first).await.0, 0);
+    // A secret from Docker has no hash, so the plan can't know that it has changed.
+    let first = ["-H", &host, "stack", "deploy", "--resolve-image=never", "-c", &first, "new"];
+    assert_eq!(run("docker", &first).await.0, 0);
 
     std::fs::write(dir.path().join("pw.txt"), "other").unwrap();
     assert_eq!(deploy(&second).await.0, 1);
@@ -388,11 +400,9 @@ async fn nothing_is_written_without_a_confirmed_plan() {
         &[("deploy: { mode: global, update_config: { monitor: 500ms } }", "include: x")],
     );
     for (args, code, expected) in [
-        (
-            vec!["stack", "plan", "new", "-c", &*bad],
-            1,
-            "docker: services.agent Additional property include is not allowed",
-        ),
+        // The rest of Docker's message differs between the versions of its CLI.
+        (vec!["stack", "plan", "new", "-c", &*bad], 1, "bad.yml: docker: services.agent"),
+        (vec!["stack", "plan", "new", "-c", &*bad], 1, " is not allowed"),
         (vec!["stack", "plan", "new", "-c", "/nowhere.yml"], 1, "no such file"),
         (vec!["stack", "plan", "", "-c", &*good], 1, "docker: "),
         (vec!["stack", "deploy", "new", "-c", &*good], 1, "Use --yes to skip the confirmation"),

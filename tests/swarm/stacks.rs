@@ -116,7 +116,10 @@ fn objects(lab: &Lab, name: &str) -> BTreeMap<String, Value> {
                 }
                 Value::Object(part)
             } else {
-                object["Spec"].clone()
+                // Only skep records the hash of a secret.
+                let mut spec = object["Spec"].clone();
+                spec["Labels"].as_object_mut().unwrap().shift_remove("skep.secret.hash");
+                spec
             };
             let id = object["ID"].as_str().or(object["Id"].as_str()).unwrap().to_owned();
             let title = format!("{kind} {}", spec["Name"].as_str().unwrap());
@@ -471,7 +474,8 @@ pub fn deploys_from_tui(lab: &Lab) {
     tui.keys(&format!("u\x15'{}'\r", bad[0]));
     tui.wait_until(LONG_TIMEOUT, "Docker's error is shown", |screen| {
         screen.split_once("bad.yml:").is_some_and(|(_, error)| {
-            "Additional property include is not allowed".split(' ').all(|word| error.contains(word))
+            // The CLI's wording has changed in 29.8.
+            "property include is not allowed".split(' ').all(|word| error.contains(word))
         })
     });
     tui.keys("\x1b");

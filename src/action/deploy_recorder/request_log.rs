@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::{
     plan::{
         Credentials, KnownObjects, RecordedWrite, Recording, StackWarning, WriteTarget, id_of,
-        name_of,
+        name_of, stand_ins_for_removed_secrets,
     },
     spec::StackObject,
 };
@@ -71,6 +71,9 @@ impl RequestLog {
                 });
                 let new: Vec<Value> = new.collect();
                 objects.extend(new);
+                if kind == StackObject::Secret {
+                    objects.extend(stand_ins_for_removed_secrets(&objects));
+                }
             }
         }
         serde_json::to_vec(&objects).ok().map(Bytes::from)

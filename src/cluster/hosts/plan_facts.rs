@@ -69,6 +69,8 @@ pub struct NodeContents {
     pub images: Vec<StoredImage>,
     /// The names of the volumes.
     pub volumes: BTreeSet<Arc<str>>,
+    /// The options of each volume of the `local` driver.
+    pub local_volume_options: BTreeMap<Arc<str>, BTreeMap<String, String>>,
     /// The containers by ID, including stopped ones.
     pub containers: HashMap<Arc<str>, ContainerStorage>,
     /// Whether each requested host path exists. A path that could not be checked has no entry.

@@ -366,7 +366,7 @@ impl Service {
     /// server on a schedule, which doesn't count.
     pub fn is_cron_job(&self) -> bool {
         self.label("swarm.cronjob.enable") == Some("true")
-            && self.restart.stops_on_success()
+            && (self.restart.stops_on_success() || self.mode.is_job())
             && self.ports.is_empty()
     }
 

@@ -6,8 +6,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result};
-use skep_action::plan::{Content, ContentAction, ContentKind, ContentRequest, ContentSource};
+use anyhow::{Context, Result, bail};
+use skep_action::plan::{
+    Content, ContentAction, ContentKind, ContentRequest, ContentSource, StackPlan,
+};
 use skep_session::{Needs, StackRequest, read_content};
 
 use crate::{
@@ -62,7 +64,13 @@ pub async fn run(
              back any service that has failed, and run this command again."
         )]);
     }
-    Ok(outcome?.code())
+
+    let code = outcome?.code();
+    let difference = applier.applied_plan().and_then(StackPlan::remaining_difference);
+    match difference {
+        Some(difference) if code == 0 => bail!("the rotation is incomplete. {difference}"),
+        _ => Ok(code),
+    }
 }
 
 /// Reads the content from `file`, or from standard input if `file` is `-`.

@@ -8,10 +8,7 @@ use skep_action::plan::{OriginalPolicy, StackPlan, overrides_original};
 use skep_cluster::Service;
 use skep_config::FailOn;
 use skep_session::{
-    Needs, StackRequest,
-    direct::WaitOptions,
-    lifecycle::{Operation, Proposal, Request},
-    terminal::Interrupted,
+    Needs, StackRequest, direct::WaitOptions, lifecycle::Request, terminal::Interrupted,
 };
 
 use super::{plan::StackFiles, rollback};
@@ -77,8 +74,12 @@ pub(super) async fn run(
     applier.prepare_verification(options.verify);
     let result = applier.run(|_| Ok(Request::Stack(deploy))).await;
     let kept_builds = services_with_kept_build(&applier);
-    let difference = applied_plan(&applier).and_then(StackPlan::remaining_difference);
+    let difference = applier.applied_plan().and_then(StackPlan::remaining_difference);
+    let is_incomplete = applier.applied_plan().is_some_and(|plan| plan.unmet().next().is_some());
     let code = finish(&mut applier, result, &files.name, options).await?;
+    if code == 0 && is_incomplete {
+        bail!("the deploy is incomplete. {}", difference.unwrap_or_default());
+    }
     if code == 0 {
         print_notices(difference.as_slice());
     }
@@ -94,17 +95,9 @@ pub(super) async fn run(
     Ok(code)
 }
 
-/// Returns the plan of the deploy, unless it was only shown.
-fn applied_plan<'a>(applier: &'a PlanApplier<'_>) -> Option<&'a StackPlan> {
-    match applier.operation.as_ref().and_then(Operation::proposal) {
-        Some(Proposal::Stack(plan)) if !applier.is_dry_run() => Some(plan),
-        _ => None,
-    }
-}
-
 /// Returns the services whose tags the applied deploy could not resolve.
 fn services_with_kept_build(applier: &PlanApplier<'_>) -> Vec<String> {
-    let services = applied_plan(applier).map(StackPlan::services_with_kept_build);
+    let services = applier.applied_plan().map(StackPlan::services_with_kept_build);
     services.into_iter().flatten().map(str::to_owned).collect()
 }
 

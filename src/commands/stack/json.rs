@@ -6,7 +6,7 @@ use skep_action::plan::{StackChange, StackPlan};
 pub fn stack_plan_json(plan: &StackPlan) -> Value {
     json!({
         "stack": plan.stack,
-        "changed": plan.has_changes(),
+        "changed": plan.has_differences(),
         "changes": plan.changes.iter().map(change_json).collect::<Vec<_>>(),
         "images": plan.images,
         "warnings": plan.warnings,
@@ -23,7 +23,7 @@ fn change_json(change: &StackChange) -> Value {
     let mut json = json!({
         "kind": change.kind.as_str(),
         "name": change.name,
-        "action": change.action.as_str(),
+        "action": change.requested_action().as_str(),
         "diff": diff.collect::<Vec<_>>(),
         "changes": change.descriptions,
         "restarts": change.restarts,

@@ -91,12 +91,12 @@ pub(super) async fn run(
     if !plan.blockers.is_empty() {
         return Ok(FAILED);
     }
-    Ok(if plan.has_changes() { EXIT_CHANGES } else { 0 })
+    Ok(if plan.has_differences() { EXIT_CHANGES } else { 0 })
 }
 
 /// Plans a deploy, and stops before its confirmation.
 async fn plan(cx: &CommandContext<'_>, files: &StackFiles) -> Result<(PlanOutline, StackPlan)> {
-    // Only a write can compare a secret.
+    // Only a write can compare a secret that has no hash.
     let request = Request::Stack(files.options(cx, false).await?);
     let mut session = cx.open_for_plan(Needs::specs()).await?;
     let mut operation = session.new_operation(&request, Attendance::Unattended).await?;

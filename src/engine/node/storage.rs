@@ -106,9 +106,14 @@ impl Engine {
             let image_id = container.image_id?.into();
             Some((container.id?.into(), ContainerStorage { image_id, volumes }))
         };
+        let volumes = volumes.volumes.unwrap_or_default();
+        let local = volumes.iter().filter(|volume| volume.driver == "local");
+        let options =
+            local.map(|v| (v.name.as_str().into(), v.options.clone().into_iter().collect()));
         Ok(NodeContents {
             images: images.iter().map(stored_image).collect(),
-            volumes: volumes.volumes.into_iter().flatten().map(|v| v.name.into()).collect(),
+            local_volume_options: options.collect(),
+            volumes: volumes.into_iter().map(|v| v.name.into()).collect(),
             containers: containers.into_iter().filter_map(storage).collect(),
             ..NodeContents::default()
         })

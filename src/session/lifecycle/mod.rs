@@ -219,6 +219,10 @@ impl Operation {
             Reading::Failed(reason) => Err(OperationError::Unreadable(reason)),
             reading => self.draft.accept(reading),
         };
+        // A script must not get a new version of a secret without asking for it.
+        if let (Draft::Stack(draft), Attendance::Attended) = (&mut self.draft, self.attendance) {
+            draft.rotate_changed_secrets();
+        }
         match accepted {
             Ok(()) => self.advance(situation),
             Err(error) => self.state = State::Failed(error),

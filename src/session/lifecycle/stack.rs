@@ -116,6 +116,14 @@ impl StackDraft {
         true
     }
 
+    /// Has a deploy create a new version of each secret whose file is known to have changed.
+    pub fn rotate_changed_secrets(&mut self) {
+        let changed = self.recording.as_mut().map(Recording::rotate_changed_secrets);
+        for name in changed.into_iter().flatten() {
+            self.rotate_secret(&name);
+        }
+    }
+
     /// Returns false for a request about one secret, config or silence.
     pub fn is_about_whole_stack(&self) -> bool {
         !matches!(self.options.request, StackRequest::Content(_) | StackRequest::Silence(_))

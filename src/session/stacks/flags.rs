@@ -28,7 +28,7 @@ pub struct DeployFlags {
     /// Create a new version (NAME-HASH) of each config whose content has changed
     #[arg(long)]
     pub rotate: bool,
-    /// Create a new version (NAME-HASH) of this secret (can be repeated)
+    /// Deploy this secret as the files have it, as NAME-HASH if needed (can be repeated)
     #[arg(long, value_name = "NAME")]
     pub rotate_secret: Vec<String>,
     /// Send registry credentials to the nodes

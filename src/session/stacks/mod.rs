@@ -150,8 +150,8 @@ impl StackRequest {
             ("--compose-spec", deploy.compose_spec),
         ];
         let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.into());
+        // `--rotate-secret` is not offered again, because it would undo a later rotation.
         let options = flags
-            .chain(rotation.secrets.iter().map(|name| format!("--rotate-secret={name}")))
             .chain(deploy.profiles.iter().map(|name| format!("--profile={name}")))
             .chain(deploy.resolve_image.iter().map(|when| format!("--resolve-image={when}")));
         deploy.buffered.is_empty().then_some(DeployedFiles {
@@ -223,8 +223,12 @@ impl StackRequest {
                         }
                     }
                 }
-                recording.apply_rotation(rotation);
-                Ok(recording)
+                let rotation = rotation.clone();
+                let rotate = move || {
+                    recording.apply_rotation(&rotation);
+                    recording
+                };
+                Ok(tokio::task::spawn_blocking(rotate).await?)
             }
             Self::Removal(stack) => record_removal(engine, stack).await,
             Self::Content(request) => Ok(record_content(engine, request).await?),

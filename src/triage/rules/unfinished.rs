@@ -120,8 +120,8 @@ fn mixed_versions(
     Some(finding.about(oldest.subject.clone()).explanation(explanation))
 }
 
-/// Returns the users of `version` that a rotation would update. It skips those that would run
-/// again, and those that use several versions of the `family` on purpose.
+/// Returns the users of `version` that a rotation would update. It skips those that run
+/// only once, and those that use several versions of the `family` on purpose.
 fn rotatable_users<'s>(
     store: &'s Store,
     version: &Version<'_>,
@@ -132,7 +132,9 @@ fn rotatable_users<'s>(
         family.iter().filter(is_used).count() > 1
     };
     let would_rerun = |service: &Service| {
-        service.mode.is_job() || service.is_one_off() || store.has_finished(service)
+        let runs_once =
+            service.mode.is_job() || service.is_one_off() || store.has_finished(service);
+        runs_once && !service.is_cron_job()
     };
     let users = store.users_of(&version.subject);
     let users = users.iter().filter_map(|id| store.service(id));

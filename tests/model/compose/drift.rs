@@ -119,6 +119,24 @@ fn drift_lines_for(history: &[(&str, Vec<SpecVersion>)]) -> Vec<String> {
 }
 
 #[test]
+fn scheduled_run_is_no_drift_but_another_replica_count_is() {
+    let has_drifted = |enabled: &str, replicas: u64| {
+        let [deployed, current] = [0, replicas].map(|replicas| {
+            let mut spec = spec("job:1", replicas);
+            spec["Labels"]["swarm.cronjob.enable"] = enabled.into();
+            spec["Labels"]["swarm.cronjob.replicas"] = "2".into();
+            spec["TaskTemplate"]["RestartPolicy"] = json!({ "Condition": "none" });
+            spec
+        });
+        let deployed = version(ago(600), &deployed, Some(("ann", "deploy")));
+        let job = vec![deployed, version(ago(60), &current, None)];
+        !drift_lines_for(&[("shop_job", job)]).is_empty()
+    };
+    assert!(!has_drifted("true", 2));
+    assert!(has_drifted("true", 5) && has_drifted("false", 2));
+}
+
+#[test]
 fn changes_since_a_skep_deploy_are_reported_with_their_author() {
     let deploy = Some(("ann", "deploy"));
     let web = vec![

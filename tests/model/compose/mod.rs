@@ -8,3 +8,4 @@ pub mod stack_blockers;
 pub mod stack_rollouts;
 pub mod stacks;
 mod unexpected_changes;
+mod unmet;

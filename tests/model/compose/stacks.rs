@@ -8,7 +8,7 @@ use skep::{
         plan::{
             Blocker, ConfirmMode, Confirmation, CreatedIds, Document, ReadBack, RecordedWrite,
             Recording, Risk, SkipReason, StackAction, StackChange, StackPlan, StackWarning, Step,
-            Target, Warning, WriteTarget, WrittenObjects, matches_write,
+            Target, Unmet, Warning, WriteTarget, WrittenObjects, matches_write,
         },
         spec::StackObject,
     },
@@ -279,7 +279,11 @@ fn changes_to_immutable_objects_are_reported() {
     assert_eq!(find_change(StackObject::Network).action, StackAction::Unchanged);
     assert_eq!(
         find_change(StackObject::Network).warnings,
-        [StackWarning::NetworkDiffers(vec!["attachable no → yes".into()])]
+        [StackWarning::Unmet(Unmet::Immutable {
+            kind: StackObject::Network,
+            name: "shop_default".into(),
+            settings: vec!["attachable no → yes".into()],
+        })]
     );
     assert_eq!(find_change(StackObject::Config).descriptions, ["content changed"]);
     assert_eq!(find_change(StackObject::Config).warnings, [StackWarning::ConfigChanged]);

@@ -69,6 +69,10 @@ fn rotation_is_not_reported_while_it_runs_or_for_services_that_it_skips() {
     assert!(fires_after(|_| ()));
     assert!(!fires_after(|c| c.services[0].updated = Some(ago(20))), "still running");
     assert!(!fires_after(|c| c.last().mode = Mode::GlobalJob), "a job would run again");
+    assert!(fires_after(|c| {
+        c.last().mode = Mode::GlobalJob;
+        c.last().labels = vec![("swarm.cronjob.enable".into(), "true".into())];
+    }));
     assert!(!fires_after(|c| use_secret(c, "pw-0a1b2c3d")), "both versions on purpose");
     assert!(!fires_after(|c| c.secrets[1].labels.clear()), "not made by a rotation");
 }

@@ -174,7 +174,7 @@ fn dropped_fields_depend_on_the_api_version() {
 }
 
 #[test]
-fn changed_volume_options_are_shown_without_secrets() {
+fn volume_options_that_a_rollback_changes_are_shown_without_secrets() {
     let mounted = |spec, device: &str, password: &str| {
         let options = json!({ "device": device, "o": format!("user=a,password={password}") });
         let options = json!({ "DriverConfig": { "Options": options } });
@@ -182,10 +182,10 @@ fn changed_volume_options_are_shown_without_secrets() {
             json!({ "Type": "volume", "Source": "data", "Target": "/d", "VolumeOptions": options });
         with(spec, "Mounts", json!([mount]))
     };
-    let plan = plan(&recording(
-        mounted(sent_spec(), "/new", "hunter3"),
-        mounted(stored(), "/old", "hunter2"),
-    ));
+    let mut rollback =
+        recording(mounted(sent_spec(), "/new", "hunter3"), mounted(stored(), "/old", "hunter2"));
+    rollback.is_rollback = true;
+    let plan = plan(&rollback);
     let change = plan.changes[0].warnings.iter().find_map(|warning| match warning {
         StackWarning::Service(Warning { risk: Risk::VolumeOptionsIgnored(change), .. }) => {
             Some(change)

@@ -26,6 +26,10 @@ pub enum Blocker {
     Vanished { kind: StackObject },
     /// The file of an existing config has new content.
     ConfigChanged { name: String },
+    /// The file of an existing secret has new content.
+    SecretChanged { name: String },
+    /// The file of a rotated secret has unknown content, which may be that of the removed original.
+    SecretMayBeReplaced { name: String },
     /// The engine would reject the spec of an object.
     Rejected { kind: StackObject, name: String, reason: Rejection },
     /// An earlier spec refers to a network, secret or config that no longer exists.
@@ -55,6 +59,16 @@ impl fmt::Display for Blocker {
                 write!(f, "a {} was removed during planning. Plan again", kind.as_str())
             }
             Self::ConfigChanged { name } => write!(f, "config {name} has changed"),
+            Self::SecretChanged { name } => write!(
+                f,
+                "secret {name} has changed. Secrets are immutable. Use --rotate-secret {name} to \
+                 create a new version"
+            ),
+            Self::SecretMayBeReplaced { name } => write!(
+                f,
+                "secret {name} was rotated, and its file may still have the old content. Put the \
+                 current content in the file, or use --rotate-secret {name} to deploy the file"
+            ),
             Self::Rejected { kind, name, reason } => {
                 write!(f, "{} {name}: {reason}", kind.as_str())
             }
@@ -98,6 +112,12 @@ impl fmt::Display for Blocker {
                 write!(f, "service {service}: port {port} is already published by {holder}")
             }
         }
+    }
+}
+
+impl Blocker {
+    pub(super) fn is_changed_secret(&self) -> bool {
+        matches!(self, Self::SecretChanged { .. } | Self::SecretMayBeReplaced { .. })
     }
 }
 

@@ -11,15 +11,17 @@ use skep_cluster::{
 };
 
 use super::{
-    KnownObjects, RecordedWrite, Recording, StackChange, StackWarning, WriteTarget,
+    KnownObjects, RecordedWrite, Recording, StackChange, StackWarning, Unmet, WriteTarget,
     rotate::{
         existing_target, family_of, find_version, may_belong_to, referenced_ids,
         replace_references_in, set_family, version_name,
     },
+    scheduled::{can_wait_at_zero, has_run_in_progress, is_scheduled},
+    secret_hashes::mark_as_successor,
 };
 use crate::{
     plan::{
-        object::{id_of, name_of},
+        object::{Document, command::update_command, id_of, name_of},
         review::StackAction,
     },
     spec::{
@@ -235,6 +237,9 @@ impl Recording {
             spec.insert("Name".into(), name.as_str().into());
             let mut spec = Value::from(spec);
             set_family(&mut spec, family);
+            if kind == StackObject::Secret {
+                mark_as_successor(&mut spec, family, objects);
+            }
             self.push(kind, WriteTarget::New(PLACEHOLDER_ID.into()), spec);
             let old_name = name_of(old).to_owned();
             let new_name = name.clone();
@@ -245,8 +250,12 @@ impl Recording {
         if kind == StackObject::Config && previous_data != Some(data) {
             return Err(ContentError::VersionTaken(name));
         }
+        let mut spec = Value::from(spec);
+        if kind == StackObject::Secret {
+            mark_as_successor(&mut spec, family, objects);
+        }
         self.known_objects.insert(kind, existing.clone());
-        self.push(kind, existing_target(existing), spec.into());
+        self.push(kind, existing_target(existing), spec);
         Ok((id_of(existing).to_owned(), name_of(existing).to_owned()))
     }
 
@@ -296,7 +305,7 @@ impl Recording {
             self.warnings.push(if versions.iter().any(is_in_stack) {
                 StackWarning::BreaksDockerDeploy
             } else {
-                StackWarning::DeployRevertsRotation { new_name: new_name.clone() }
+                StackWarning::DeployRevertsRotation { kind, new_name: new_name.clone() }
             });
         }
         if users == 0 {
@@ -305,16 +314,33 @@ impl Recording {
     }
 }
 
-/// Returns a warning if a rotation must leave out `write`, because it would run a job or a finished
-/// one-shot again.
-pub(super) fn skipped_rerun(write: &RecordedWrite, store: &Store) -> Option<StackWarning> {
+/// Returns a warning if a rotation must leave out `write`, because it would start or interrupt the
+/// run of a job, a one-shot or a scheduled service.
+pub(super) fn skipped_rerun(
+    write: &RecordedWrite,
+    recording: &Recording,
+    store: &Store,
+) -> Option<StackWarning> {
     let (StackObject::Service, WriteTarget::Existing { id, .. }) = (write.kind, &write.target)
     else {
         return None;
     };
     let service = store.service(&id.as_str().into())?;
-    (service.mode.is_job() || store.has_finished(service))
-        .then(|| StackWarning::RotationSkipsRerun { service: service.name.to_string() })
+    let name = service.name.to_string();
+    if !is_scheduled(service, store) {
+        let would_rerun = service.mode.is_job() || store.has_finished(service);
+        return would_rerun.then_some(StackWarning::RotationSkipsRerun { service: name });
+    }
+
+    let current = Document::from_service(recording.known_objects.by_id(write.kind, id)?).ok()?;
+    if current.spec == write.body || can_wait_at_zero(service, store) {
+        return None;
+    }
+    Some(StackWarning::Unmet(Unmet::ScheduledService {
+        is_running: has_run_in_progress(service, store),
+        command: update_command(&current, &name, &write.body),
+        service: name,
+    }))
 }
 
 /// Returns the version of the config `id` that services use, which is the one to edit. That is `id`

@@ -14,7 +14,10 @@ use skep_cluster::{
     spec::{normalize_spec, same_spec},
 };
 
-use super::{Recording, StackPlan, StackWarning, WriteTarget};
+use super::{
+    Recording, StackPlan, StackWarning, WriteTarget,
+    scheduled::{can_wait_at_zero, wait_at_zero},
+};
 use crate::{
     plan::{
         effects::reruns::count_outdated_in_unfinished_update,
@@ -103,7 +106,9 @@ pub(super) fn plan_refresh(plan: &mut StackPlan, recording: &Recording, store: &
         let Some(service) = store.service(&id.as_str().into()).filter(|_| needs_refresh) else {
             continue;
         };
-        if would_run_again(service, store) {
+        if can_wait_at_zero(service, store) {
+            wait_at_zero(&mut change.after);
+        } else if would_run_again(service, store) {
             skipped.push(change.name.clone());
             continue;
         }

@@ -57,9 +57,13 @@ impl StackPlan {
         names
     }
 
-    /// Describes what the excluded services mean for the result, if there are any.
+    /// Describes how the result differs from the request, also because of excluded services.
     pub fn remaining_difference(&self) -> Option<String> {
-        (!self.excluded.is_empty()).then(|| describe_exclusion(&self.excluded))
+        let mut differences = Vec::from_iter(self.unmet().map(ToString::to_string));
+        if !self.excluded.is_empty() {
+            differences.push(describe_exclusion(&self.excluded));
+        }
+        (!differences.is_empty()).then(|| differences.join(" "))
     }
 }
 

@@ -14,6 +14,7 @@ mod history;
 mod ignored_keys;
 mod image_changes;
 mod images;
+mod kept_secrets;
 mod losses;
 mod network;
 mod notices;
@@ -27,11 +28,15 @@ mod rollback;
 mod rotate;
 mod rotation_order;
 mod rows;
+mod scheduled;
+mod secret_hashes;
 mod service;
 mod silence;
 mod steps;
 mod summary;
+mod unmet;
 mod unset_variables;
+mod volume_options;
 mod warning;
 
 pub use blocker::Blocker;
@@ -46,6 +51,7 @@ pub use history::{PastDeploy, PastService, SpecHistorySource, detect_drift, past
 pub use ignored_keys::{
     container_names, ignored_key_warnings, separate_harmless_keys, unused_networks,
 };
+pub(crate) use kept_secrets::stand_ins_for_removed_secrets;
 pub use order::{Condition, Dependency, DependencyFailure, Gate, Readiness, Stage};
 pub use private::hide_private_drift;
 pub use recording::{ForeignNetwork, KnownObjects, RecordedWrite, Recording, WriteTarget};
@@ -54,6 +60,7 @@ pub use rotate::Rotation;
 pub use silence::{SilenceError, SilenceRequest};
 pub(crate) use steps::written_spec;
 pub use steps::{ApprovedStack, CreatedIds, matches_write};
+pub use unmet::Unmet;
 pub use unset_variables::{DotEnv, UnsetVariables};
 use warning::StackWarningKey;
 pub use warning::{SkipReason, StackWarning};
@@ -225,12 +232,16 @@ impl StackPlan {
         let names = known_names(recording, store);
         for write in &recording.writes {
             if plan.is_one_at_a_time
-                && let Some(skipped) = content::skipped_rerun(write, store)
+                && let Some(skipped) = content::skipped_rerun(write, recording, store)
             {
                 plan.warnings.push(skipped);
                 continue;
             }
-            let (write, adjustments) = &as_stored(write, recording, store);
+            let (mut write, adjustments) = as_stored(write, recording, store);
+            if write.kind == StackObject::Service && plan.is_deploy && !recording.is_rollback {
+                plan.keep_what_files_cannot_change(&mut write, recording, store);
+            }
+            let write = &write;
             let change = match write.kind {
                 kind if write.target.is_removed() && kind != StackObject::Service => {
                     plan_removal(write, recording)
@@ -244,7 +255,7 @@ impl StackPlan {
                 plan.blockers.push(Blocker::Vanished { kind: write.kind });
                 continue;
             };
-            for adjustment in adjustments {
+            for adjustment in &adjustments {
                 match adjustment.rejection() {
                     Some(reason) => plan.blockers.push(change.rejected(reason)),
                     None => change.warnings.push(Risk::FieldAdjusted(adjustment.clone()).into()),
@@ -258,7 +269,10 @@ impl StackPlan {
             } else if recording.is_standalone {
                 content::describe_content(&mut change, recording);
             }
-            change.warnings.extend(plan_risks::volume_options(&change, recording));
+            if recording.is_rollback {
+                change.warnings.extend(plan_risks::volume_options(&change, recording));
+            }
+            change.warnings.extend(plan_risks::initial_password(&change, recording));
             change.warnings.extend(plan_risks::started_service(&change));
             change.warnings.extend(plan_risks::new_object_warnings(&change, recording, store));
             change.warnings.extend(env_files::kept_quotes(&change, recording));
@@ -326,6 +340,27 @@ impl StackPlan {
             plan.confirm = ConfirmMode::Type(plan.stack.clone());
         }
         plan
+    }
+
+    /// Keeps the rotated secrets and the options of existing volumes in the new spec of a service.
+    fn keep_what_files_cannot_change(
+        &mut self,
+        write: &mut RecordedWrite,
+        recording: &Recording,
+        store: &Store,
+    ) {
+        let secrets = kept_secrets::keep_rotated_secrets(write, recording, store);
+        if !secrets.is_empty() {
+            self.command = rotate::command_with_versions(&self.command);
+        }
+        let volumes = volume_options::keep_volume_options(write, recording, &mut self.query, store);
+
+        // Several services may share a secret or a volume.
+        for warning in secrets.into_iter().chain(volumes) {
+            if !self.warnings.contains(&warning) && !recording.warnings.contains(&warning) {
+                self.warnings.push(warning);
+            }
+        }
     }
 
     /// Returns the cluster that the plan was built for.
@@ -500,10 +535,7 @@ fn plan_network(write: &RecordedWrite, recording: &Recording) -> Option<StackCha
         return Some(StackChange::new(write, name, Value::Null, write.body.clone()));
     };
     let mut change = StackChange::new(write, name, existing.clone(), existing.clone());
-    let differences = network::differences(&write.body, existing);
-    if !differences.is_empty() {
-        change.warnings.push(StackWarning::NetworkDiffers(differences));
-    }
+    change.add_immutable(network::differences(&write.body, existing));
     Some(change)
 }
 
@@ -518,9 +550,16 @@ fn plan_secret(write: &RecordedWrite, recording: &Recording) -> Option<StackChan
     if let Some(spec) = submitted.as_object_mut() {
         spec.remove("Data");
     }
-    let after = recording.normalize_spec(&submitted, &before);
+    // The check of the content writes the hashes, which are no change to review.
+    secret_hashes::copy_hashes(&before, &mut submitted);
+    let mut after = recording.normalize_spec(&submitted, &before);
+    let drivers = unmet::keep_drivers(&before, &mut after);
     let mut change = StackChange::new(write, name, before, after);
-    if !write.body["Data"].is_null() {
+    change.add_immutable(drivers);
+
+    if recording.blockers.contains(&Blocker::SecretChanged { name: name.to_owned() }) {
+        change.descriptions.push("content changed".into());
+    } else if !write.body["Data"].is_null() && !recording.compared_secrets.contains(&change.name) {
         change.warnings.push(StackWarning::SecretNotCompared);
     }
     Some(change)
@@ -533,8 +572,10 @@ fn plan_config(write: &RecordedWrite, recording: &Recording) -> Option<StackChan
         return Some(StackChange::new(write, name, Value::Null, write.body.clone()));
     };
     let before = recording.known_objects.by_id(write.kind, id)?["Spec"].clone();
-    let after = recording.normalize_spec(&write.body, &before);
+    let mut after = recording.normalize_spec(&write.body, &before);
+    let drivers = unmet::keep_drivers(&before, &mut after);
     let mut change = StackChange::new(write, name, before, after);
+    change.add_immutable(drivers);
     if change.before["Data"] != change.after["Data"] {
         change.descriptions = vec!["content changed".into()];
         change.warnings.push(StackWarning::ConfigChanged);

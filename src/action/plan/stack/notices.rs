@@ -31,8 +31,10 @@ impl StackPlan {
             |warning: &StackWarning| is_listed_by_object(warning) && !is_kept_image(warning);
         let named = self.risks().filter(|risk| risk.service().is_some());
         let own = self.warnings.iter().filter(|warning| is_listed_by_object(warning));
+        let unmet = self.unmet().map(|unmet| (Severity::Caution, unmet.to_string()));
 
-        let mut all = Vec::from_iter(groups(&self.changes, is_kept_image).map(Group::notice));
+        let mut all = Vec::from_iter(unmet);
+        all.extend(groups(&self.changes, is_kept_image).map(Group::notice));
         all.extend(notices(named.cloned().map(Warning::from)));
         all.extend(self.rotation_notices());
         all.extend(self.drift_notice());
@@ -151,7 +153,7 @@ fn groups<'p>(
 
 /// Returns false for a warning that names its own service, or that another statement covers.
 fn is_listed_by_object(warning: &StackWarning) -> bool {
-    *warning != StackWarning::ConfigChanged
+    !matches!(warning, StackWarning::ConfigChanged | StackWarning::Unmet(_))
         && !warning.is_marked_in_table()
         && warning.risk().is_none_or(|risk| risk.service().is_none() && !risk.is_in_verdict())
 }

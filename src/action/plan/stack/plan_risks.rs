@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use skep_cluster::{
     Drift, IMAGE_LABEL, ServiceDrift, Store,
-    rotation::{is_truncated_version, rotation_family},
+    rotation::{initial_passwords, is_truncated_version, rotation_family},
     spec::{FieldDiff, TRANSFER_LABEL, field_label, is_stopped_spec, items, variables},
 };
 
@@ -133,7 +133,7 @@ pub(super) fn new_object_warnings(
     }
 }
 
-/// Warns about volumes whose mount options differ from those that the stack already uses.
+/// Warns about volumes whose mount options a rollback changes.
 pub(super) fn volume_options(change: &StackChange, recording: &Recording) -> Vec<StackWarning> {
     if change.kind != StackObject::Service || change.action == StackAction::Unchanged {
         return Vec::new();
@@ -143,6 +143,22 @@ pub(super) fn volume_options(change: &StackChange, recording: &Recording) -> Vec
     let current: Vec<&Value> = [&change.before].into_iter().chain(others).collect();
     let changes = VolumeChange::find(&change.after, &current);
     changes.into_iter().map(|change| Risk::VolumeOptionsIgnored(change).into()).collect()
+}
+
+/// Warns if `change` gives a database another secret for the password that it was initialized with.
+pub(super) fn initial_password(
+    change: &StackChange,
+    recording: &Recording,
+) -> Option<StackWarning> {
+    if recording.is_rollback {
+        return None;
+    }
+    let before = initial_passwords(&change.before);
+    let is_replaced = |(variable, id): &(&str, &str)| {
+        before.iter().any(|(old_variable, old_id)| old_variable == variable && old_id != id)
+    };
+    let (variable, _) = initial_passwords(&change.after).into_iter().find(is_replaced)?;
+    Some(StackWarning::KeepsInitialPassword { variable: variable.to_owned() })
 }
 
 /// Warns if `change` starts a stopped service.

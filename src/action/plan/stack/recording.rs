@@ -118,6 +118,10 @@ pub struct Recording {
     pub excluded: Vec<String>,
     /// The services whose `env_file` Docker reads, each with the names in its `environment`.
     pub env_file_users: BTreeMap<String, BTreeSet<String>>,
+    /// The secrets that the user wants as the files have them, by full name or by key.
+    pub requested_secrets: Vec<String>,
+    /// The names of the secrets whose hash shows that they have the content of their files.
+    pub compared_secrets: Vec<String>,
     /// The values that were substituted into the Compose files.
     pub private_values: PrivateValues,
     /// The settings whose variables are not set.

@@ -8,6 +8,7 @@ use skep_cluster::{RestartCondition, ServiceId, Store, TaskState, spec::same_spe
 
 use super::{
     PastDeploy, RecordedWrite, Recording, SkipReason, StackWarning, WriteTarget, matches_write,
+    scheduled::with_scheduled_replicas_of, secret_hashes::without_hashes,
 };
 use crate::{
     plan::{
@@ -187,7 +188,10 @@ impl WrittenObject {
         let is_original = match (&self.before, spec) {
             (Value::Null, current) => current.is_null(),
             (_, Value::Null) => false,
-            (before, current) => same_spec(before, current),
+            (before, current) => {
+                let current = with_scheduled_replicas_of(before, current);
+                same_spec(&without_hashes(before), &without_hashes(&current))
+            }
         };
         if is_original {
             ObjectState::Original

@@ -9,7 +9,14 @@ use skep_cluster::{
     spec::items,
 };
 
-use super::{KnownObjects, RecordedWrite, Recording, StackWarning, WriteTarget};
+use super::{
+    Blocker, KnownObjects, RecordedWrite, Recording, StackWarning, WriteTarget,
+    kept_secrets::{created_at, rotation_kept},
+    secret_hashes::{
+        HASH_LABEL, copy_hashes, is_rotated_version, label, mark_as_successor, replaced_hashes,
+        set_label,
+    },
+};
 use crate::{
     plan::object::{id_of, name_of},
     spec::StackObject,
@@ -29,8 +36,16 @@ pub struct Rotation {
 }
 
 impl Recording {
-    /// Rotates the requested configs and secrets.
+    /// Rotates the requested configs and secrets, and compares the other secrets with their files.
+    /// This is slow on purpose.
     pub fn apply_rotation(&mut self, rotation: &Rotation) {
+        for write in self.writes.iter_mut().filter(|write| write.kind == StackObject::Secret) {
+            if !write.body["Data"].is_null() {
+                let hash = slow_hash(name_of(&write.body), &write.body["Data"]);
+                set_label(&mut write.body, HASH_LABEL, Some(&hash));
+            }
+        }
+        self.rename_removed_originals();
         self.rotate_secrets(&rotation.secrets);
         self.rotate_configs(rotation.configs);
     }
@@ -39,13 +54,21 @@ impl Recording {
     /// The CLI lists only the objects that start with the full name.
     pub fn misses_versions(&self, kind: StackObject) -> bool {
         let writes = self.writes.iter().filter(|write| write.kind == kind);
-        writes.map(|write| name_of(&write.body)).any(|name| version_prefix(name) != name)
+        let mut names = Vec::from_iter(writes.map(|write| name_of(&write.body)));
+        if kind == StackObject::Secret {
+            // An external secret has no write, and the files may name one of its versions.
+            if self.known_objects.of_kind(kind).any(|secret| family_of(secret) != name_of(secret)) {
+                return true;
+            }
+            names.extend(self.known_objects.of_kind(kind).map(name_of));
+        }
+        names.iter().any(|name| version_prefix(name) != *name)
     }
 
     /// Points services at `name-hash` for each config whose content has changed.
     ///
-    /// A version that an earlier deploy created is always reused, for secrets as well. A new config
-    /// is created only if `is_requested` is true.
+    /// A version that an earlier deploy created is always reused. A new config is created only if
+    /// `is_requested` is true.
     pub fn rotate_configs(&mut self, is_requested: bool) {
         for index in 0..self.writes.len() {
             let write = &self.writes[index];
@@ -57,29 +80,107 @@ impl Recording {
                 WriteTarget::Removed(_) => false,
             };
             if has_changed {
-                self.rotate(index, is_requested);
+                let version = version_name(write.kind, name_of(&write.body), &write.body["Data"]);
+                self.rotate(index, version, is_requested);
             }
         }
-        self.rotate_secrets(&[]);
     }
 
-    /// Points services at `name-hash` for each rotated secret.
-    ///
-    /// Secrets can't be read back to detect a change, so new versions are created only for those in
-    /// `requested`, which holds full names or keys from the Compose files.
-    pub fn rotate_secrets(&mut self, requested: &[String]) {
-        for index in 0..self.writes.len() {
-            let write = &self.writes[index];
-            if write.kind != StackObject::Secret {
-                continue;
+    /// Creates a new version of each secret whose file is known to have changed, instead of blocking
+    /// the deploy. Returns their names.
+    pub fn rotate_changed_secrets(&mut self) -> Vec<String> {
+        let mut changed = Vec::new();
+        for blocker in std::mem::take(&mut self.blockers) {
+            match blocker {
+                Blocker::SecretChanged { name } => changed.push(name),
+                other => self.blockers.push(other),
             }
-            let name = name_of(&write.body);
-            let key = name.strip_prefix(&format!("{}_", self.stack)).unwrap_or(name);
-            let is_requested =
-                requested.iter().any(|requested| requested == name || requested == key);
-            let exists = matches!(write.target, WriteTarget::Existing { .. });
-            if is_requested && exists || self.has_versions(write) {
-                self.rotate(index, is_requested);
+        }
+
+        self.requested_secrets.extend(changed.iter().cloned());
+        for name in &changed {
+            self.match_secret(name);
+        }
+        changed
+    }
+
+    /// Points services at `name-hash` for each rotated secret. New versions are created only for
+    /// those in `requested`, which holds full names or keys from the Compose files.
+    fn rotate_secrets(&mut self, requested: &[String]) {
+        self.requested_secrets = requested.to_vec();
+        let secrets = self.writes.iter().filter(|write| write.kind == StackObject::Secret);
+        for name in Vec::from_iter(secrets.map(|write| name_of(&write.body).to_owned())) {
+            self.match_secret(&name);
+        }
+    }
+
+    /// Returns true if the user wants the secret `name` as the Compose files have it.
+    pub(super) fn is_rotation_requested(&self, name: &str) -> bool {
+        let key = name.strip_prefix(&format!("{}_", self.stack)).unwrap_or(name);
+        self.requested_secrets.iter().any(|requested| requested == name || requested == key)
+    }
+
+    /// Finds or creates the secret that has the content of the file for the secret `name`.
+    fn match_secret(&mut self, name: &str) {
+        let kind = StackObject::Secret;
+        let is_write = |write: &RecordedWrite| write.kind == kind && name_of(&write.body) == name;
+        let Some(index) = self.writes.iter().position(is_write) else { return };
+        let write = &self.writes[index];
+        let Some(hash) = label(&write.body, HASH_LABEL).map(str::to_owned) else { return };
+
+        let original = self.known_objects.by_name(kind, name);
+        let original_hash = original.and_then(|original| label(original, HASH_LABEL));
+        let is_original = original_hash == Some(&hash);
+        let has_changed = original_hash.is_some() && !is_original;
+        let exists = matches!(write.target, WriteTarget::Existing { .. });
+        if !exists && !self.has_versions(write) {
+            return;
+        }
+
+        let creates_version = self.is_rotation_requested(name) && !is_original;
+        let version = with_hash(name, &hash);
+        if self.rotate(index, version, creates_version) || is_original {
+            self.compared_secrets.push(name_of(&self.writes[index].body).to_owned());
+            return;
+        }
+
+        let secrets = self.known_objects.of_kind(kind);
+        let versions = secrets.filter(|s| is_rotated_version(s) && family_of(s) == name);
+        let versions = Vec::from_iter(versions);
+        let is_replaced = versions.iter().flat_map(|v| replaced_hashes(v)).any(|old| old == hash);
+        let newest = versions.into_iter().max_by_key(|version| created_at(version)).cloned();
+        if is_replaced && let Some(newest) = &newest {
+            // The version with this content has been removed, and must not come back.
+            let write = self.writes.remove(index);
+            if let WriteTarget::Existing { id, .. } | WriteTarget::New(id) = &write.target {
+                self.redirect_services(kind, id, (id_of(newest), name_of(newest)));
+            }
+            self.warnings.push(rotation_kept(newest));
+        } else if has_changed {
+            self.blockers.push(Blocker::SecretChanged { name: name.to_owned() });
+        } else if newest.is_some() && !exists {
+            self.blockers.push(Blocker::SecretMayBeReplaced { name: name.to_owned() });
+        }
+    }
+
+    /// Corrects the references to external secrets that were removed after their rotation. The CLI
+    /// was given the ID of the newest version for them.
+    fn rename_removed_originals(&mut self) {
+        let kind = StackObject::Secret;
+        let mut versions = Vec::new();
+        for write in &self.writes {
+            for reference in items(&write.body["TaskTemplate"]["ContainerSpec"]["Secrets"]) {
+                let id = reference["SecretID"].as_str().unwrap_or_default();
+                let secret = self.known_objects.by_id(kind, id);
+                versions.extend(secret.filter(|s| reference["SecretName"] != name_of(s)).cloned());
+            }
+        }
+
+        for version in versions {
+            self.redirect_services(kind, id_of(&version), (id_of(&version), name_of(&version)));
+            let note = rotation_kept(&version);
+            if !self.warnings.contains(&note) {
+                self.warnings.push(note);
             }
         }
     }
@@ -92,18 +193,18 @@ impl Recording {
         !is_redirected && objects.any(|other| name_of(other) != name && may_belong_to(other, name))
     }
 
-    /// Redirects the write at `index`, and the services that use its object, to the version that
-    /// has its content. If there is none, it is created only if `is_requested` is true.
-    fn rotate(&mut self, index: usize, is_requested: bool) {
+    /// Redirects the write at `index`, and the services that use its object, to `version`, which has
+    /// its content. A missing version is created only if `is_requested` is true. Returns true if the
+    /// write was redirected.
+    fn rotate(&mut self, index: usize, version: String, is_requested: bool) -> bool {
         let write = &self.writes[index];
         let kind = write.kind;
         let name = name_of(&write.body).to_owned();
         let data = &write.body["Data"];
         let (WriteTarget::Existing { id: old, .. } | WriteTarget::New(old)) = write.target.clone()
         else {
-            return;
+            return false;
         };
-        let version = version_name(kind, &name, data);
         let existing = find_version(&self.known_objects, kind, &name, &version, data);
         // Secrets can't be read, so the engine compares their content later.
         let existing = existing
@@ -112,6 +213,7 @@ impl Recording {
             Some(existing) => {
                 let write = &mut self.writes[index];
                 write.target = existing_target(existing);
+                copy_hashes(existing, &mut write.body);
                 if !existing["Spec"]["Labels"][FAMILY_LABEL].is_null() {
                     set_family(&mut write.body, family_of(existing));
                 }
@@ -119,27 +221,44 @@ impl Recording {
             }
             None if is_requested => {
                 let write = &mut self.writes[index];
-                let id = format!("rotated{index}");
+                let id = format!("rotated-{}-{version}", kind.as_str());
                 write.target = WriteTarget::New(id.clone());
                 set_family(&mut write.body, &name);
-                self.warnings.push(StackWarning::Rotated { kind, name, new_name: version.clone() });
+                let new_name = version.clone();
+                self.warnings.push(StackWarning::Rotated { kind, name: name.clone(), new_name });
                 if !self.warnings.contains(&StackWarning::BreaksDockerDeploy) {
                     self.warnings.push(StackWarning::BreaksDockerDeploy);
                 }
                 (id, version)
             }
-            None => return,
+            None => return false,
         };
-        if let Some(name) = self.writes[index].body.get_mut("Name") {
+
+        let body = &mut self.writes[index].body;
+        if let Some(name) = body.get_mut("Name") {
             *name = new_name.as_str().into();
         }
+        if is_requested && kind == StackObject::Secret {
+            mark_as_successor(body, &name, &self.known_objects);
+        }
+        self.redirect_services(kind, &old, (&new_id, &new_name));
+        true
+    }
+
+    /// Points the services that use the object with the ID `old` at the one with this ID and name.
+    fn redirect_services(&mut self, kind: StackObject, old: &str, new: (&str, &str)) {
         for service in self.writes.iter_mut().filter(|write| write.kind == StackObject::Service) {
-            replace_references_in(&mut service.body, kind, &old, (&new_id, &new_name));
+            replace_references_in(&mut service.body, kind, old, new);
         }
-        // The recorded command would fail, or return to the original.
-        if let Some(arguments) = self.command.strip_prefix("docker ") {
-            self.command = format!("# with rotated secrets or configs: {arguments}");
-        }
+        self.command = command_with_versions(&self.command);
+    }
+}
+
+/// Turns a recorded command into a comment. It would fail, or return to the original objects.
+pub(super) fn command_with_versions(command: &str) -> String {
+    match command.strip_prefix("docker ") {
+        Some(arguments) => format!("# with rotated secrets or configs: {arguments}"),
+        None => command.to_owned(),
     }
 }
 
@@ -167,10 +286,7 @@ pub(super) fn may_be_same_family(own: &str, other: &str) -> bool {
 
 /// Labels the spec of a secret or config as a version of `family`.
 pub(super) fn set_family(spec: &mut Value, family: &str) {
-    let Some(spec) = spec.as_object_mut() else { return };
-    let mut labels = spec.get("Labels").and_then(Value::as_object).cloned().unwrap_or_default();
-    labels.insert(FAMILY_LABEL.into(), family.into());
-    spec.insert("Labels".into(), labels.into());
+    set_label(spec, FAMILY_LABEL, Some(family));
 }
 
 /// Returns the path of the list in which a service spec refers to secrets or configs, and the keys
@@ -308,7 +424,7 @@ mod tests {
         let mut new = recording("b2xk");
         new.rotate_configs(true);
         let name = with_hash("cfg", &hash(&"bmV3".into()));
-        assert_eq!(used(&new), ("rotated0".into(), name.clone()));
+        assert_eq!(used(&new), (format!("rotated-config-{name}"), name.clone()));
         assert_eq!(name_of(&new.writes[0].body), name);
 
         // A version from an earlier deploy is reused even if rotation was not requested.
@@ -347,21 +463,20 @@ mod tests {
             (secrets[0]["SecretID"].clone(), secrets[0]["SecretName"].clone())
         };
         let mut unrotated = secrets();
-        unrotated.rotate_configs(true);
-        unrotated.rotate_secrets(&["other".into()]);
+        unrotated.apply_rotation(&Rotation { configs: true, secrets: vec!["other".into()] });
         assert_eq!(used(&unrotated), ("c1".into(), "shop_pw".into()));
 
         let name = with_hash("shop_pw", &slow_hash("shop_pw", &"bmV3".into()));
         assert_ne!(name, with_hash("shop_pw", &hash(&"bmV3".into())));
         for requested in ["pw", "shop_pw"] {
             let mut new = secrets();
-            new.rotate_secrets(&[requested.into()]);
-            assert_eq!(used(&new), ("rotated0".into(), name.as_str().into()));
+            new.apply_rotation(&Rotation { configs: false, secrets: vec![requested.into()] });
+            assert_eq!(used(&new), (format!("rotated-secret-{name}").into(), name.as_str().into()));
         }
         let mut redeploy = secrets();
         let existing = json!({ "ID": "c2", "Version": { "Index": 5 }, "Spec": { "Name": name } });
         redeploy.known_objects.insert(StackObject::Secret, existing);
-        redeploy.rotate_configs(false);
+        redeploy.apply_rotation(&Rotation::default());
         assert_eq!(used(&redeploy), ("c2".into(), name.as_str().into()));
     }
 }

@@ -4,7 +4,9 @@ use serde_json::{Value, json};
 use skep_base::text::pluralize;
 use skep_cluster::{Store, spec::same_spec};
 
-use super::{RecordedWrite, Recording, StackChange, StackWarning, WriteTarget};
+use super::{
+    RecordedWrite, Recording, StackChange, StackWarning, WriteTarget, scheduled::leave_runs_alone,
+};
 use crate::plan::review::outline::new_service;
 use crate::{
     plan::{
@@ -71,6 +73,9 @@ pub(super) fn plan_service(
     }
     let document = Document { version, ..Document::from_service(existing).ok()? };
     let mut after = recording.normalize_spec(&submitted, &before);
+    if let Some(service) = store.service(&id.as_str().into()) {
+        leave_runs_alone(service, &before, &mut after, recording, store);
+    }
     let changes_mode = mode_of(&before) != mode_of(&after);
     let original_policy = update_policy(&after).clone();
     let canary_spec = if recording.must_complete(name_of(existing)) {
@@ -99,7 +104,9 @@ pub(super) fn plan_service(
         if mode_of(&change.after).ends_with("-job") {
             change.warnings.push(StackWarning::UnchangedJob);
         }
+        // The result of a scheduled run is not that of the deploy.
         if let Some(service) = store.service(&id.as_str().into())
+            && !service.is_cron_job()
             && !store.is_converged(service)
         {
             change.is_unconverged = true;
@@ -184,6 +191,21 @@ pub(super) fn plan_service(
         change.restarts_only_for_image = differs_only_in_image(&change.before, &change.after);
     }
     Some(change)
+}
+
+/// Returns true if `write` gives a job, a finished one-shot or a scheduled service a new run.
+pub(super) fn runs_again(write: &RecordedWrite, recording: &Recording, store: &Store) -> bool {
+    let Some(service) = store.service_by_name(name_of(&write.body)) else { return false };
+    let is_job = service.mode.is_job();
+    if !is_job && !service.is_cron_job() && !store.has_finished(service) {
+        return false;
+    }
+
+    let Some(change) = plan_service(write, recording, store, &[]) else { return false };
+    if is_job {
+        return change.action != StackAction::Unchanged;
+    }
+    change.before["TaskTemplate"] != change.after["TaskTemplate"]
 }
 
 /// Returns true if nothing but the image makes the engine replace the tasks of the spec `before`.

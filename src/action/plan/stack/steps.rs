@@ -15,7 +15,7 @@ use skep_cluster::{
     spec::{CurrentSpec, same_spec},
 };
 
-use super::{StackChange, StackPlan, WriteTarget};
+use super::{StackChange, StackPlan, WriteTarget, secret_hashes::without_hashes};
 use crate::{
     plan::{
         change::{Change, Step},
@@ -214,7 +214,8 @@ fn standalone_write(change: &StackChange, target: &Target, version: u64) -> (Cha
     let name = quote_arg(&change.name);
     match (change.action, change.kind) {
         (StackAction::Create, _) => {
-            let labels = change.after["Labels"].as_object().into_iter().flatten();
+            let spec = without_hashes(&change.after);
+            let labels = spec["Labels"].as_object().into_iter().flatten();
             let flag = |(key, value): (&String, &Value)| {
                 let label = format!("{key}={}", value.as_str().unwrap_or_default());
                 format!("--label {} ", quote_arg(&mask_text(&label)))

@@ -49,8 +49,10 @@ impl StackPlan {
 
     /// Lists all objects. The table has the services, so their lines are details.
     fn add_lines(&self, outline: &mut PlanOutline) {
-        let (mut changed, unchanged): (Vec<&StackChange>, Vec<&StackChange>) =
-            self.changes.iter().partition(|change| change.is_change());
+        let (mut changed, unchanged): (Vec<&StackChange>, Vec<&StackChange>) = self
+            .changes
+            .iter()
+            .partition(|change| change.is_change() || change.is_immutable_change());
         let row_of = |change: &StackChange| self.rows.iter().position(|r| r.name == change.name);
         changed.shared_sort_by_cached_key(|change| match change.kind {
             StackObject::Service => row_of(change),
@@ -60,7 +62,7 @@ impl StackPlan {
             let is_service = change.kind == StackObject::Service;
             let lines = if is_service { &mut outline.details } else { &mut outline.changes };
             lines.push(OutlineLine::Object(ObjectChange {
-                action: change.action,
+                action: change.requested_action(),
                 kind: change.kind,
                 name: change.name.clone(),
                 descriptions: change.descriptions.clone(),
@@ -102,13 +104,17 @@ impl StackPlan {
         if self.changes.is_empty() && !self.blockers.is_empty() {
             return "nothing can be applied".into();
         }
+        if !self.has_changes() && self.has_differences() {
+            return "there are differences, but they can't be applied".into();
+        }
         if !self.has_changes() && self.changes.iter().any(|change| change.refreshes_credentials) {
             return "nothing to change; registry credentials to refresh".into();
         }
         if !self.has_changes() && self.changes.iter().any(StackChange::is_written) {
             return "nothing to change; a deploy only records the current images".into();
         }
-        if !self.has_changes() && self.can_be_applied() {
+        let is_uncertain = self.all_warnings().any(|w| *w == StackWarning::SecretNotCompared);
+        if !self.has_changes() && is_uncertain {
             return "nothing to change unless a secret differs from its file".into();
         }
         if !self.has_changes() && !self.excluded.is_empty() {

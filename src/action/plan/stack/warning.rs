@@ -10,7 +10,7 @@ use serde::{Serialize, Serializer};
 use skep_base::text::{format_duration_exact, pluralize};
 use skep_cluster::{UnfinishedDeploy, hosts::NetworkInUse, spec::QuotedVariables};
 
-use super::{DefaultedValue, EmptiedValue, UnsetVariables, ignored_keys::unsupported_key};
+use super::{DefaultedValue, EmptiedValue, Unmet, UnsetVariables, ignored_keys::unsupported_key};
 use crate::{
     plan::risk::{Risk, Severity, Warning, WarningKey},
     spec::StackObject,
@@ -79,9 +79,9 @@ pub enum StackWarning {
     VolumesRemain(Vec<String>),
     /// Standalone containers prevent the removal of a network.
     NetworkInUse(NetworkInUse),
-    /// An existing network differs from its definition.
-    NetworkDiffers(Vec<String>),
-    /// The content of a secret can't be read.
+    /// The plan can't apply a part of the request.
+    Unmet(Unmet),
+    /// The content of a secret can't be read, and its hash is unknown.
     SecretNotCompared,
     /// A new secret is one line that ends with a newline.
     TrailingNewline,
@@ -89,6 +89,10 @@ pub enum StackWarning {
     ConfigChanged,
     /// A secret or config is created under a new name.
     Rotated { kind: StackObject, name: String, new_name: String },
+    /// Services keep a rotated version of a secret, although the files have an earlier one.
+    RotationKept { family: String, version: String },
+    /// A database reads the secret in this variable only when it is initialized.
+    KeepsInitialPassword { variable: String },
     /// A deploy points a service from a rotated secret or config back at an earlier version.
     UndoesRotation { kind: StackObject, current: String, earlier: String },
     /// A rotation skips a service, because it is unclear which of its versions to replace.
@@ -98,7 +102,7 @@ pub enum StackWarning {
     /// After a rotation, the Compose files no longer name the version that the services use.
     BreaksDockerDeploy,
     /// The Compose files name an external object, which a rotation has replaced with this one.
-    DeployRevertsRotation { new_name: String },
+    DeployRevertsRotation { kind: StackObject, new_name: String },
     /// A rotation skips a job or a finished one-shot, which an update would run again.
     RotationSkipsRerun { service: String },
     /// No service uses the rotated object.
@@ -264,6 +268,7 @@ impl StackWarning {
             | Self::SecretNotCompared
             | Self::TrailingNewline
             | Self::Rotated { .. }
+            | Self::RotationKept { .. }
             | Self::WaitsBetweenSteps
             | Self::Excluded(_)
             | Self::UnchangedJob
@@ -281,7 +286,8 @@ impl StackWarning {
             | Self::VariablesReparsed(_)
             | Self::QuotesKept(_)
             | Self::NetworkInUse(_)
-            | Self::NetworkDiffers(_)
+            | Self::Unmet(_)
+            | Self::KeepsInitialPassword { .. }
             | Self::ConfigChanged
             | Self::UsesSeveralVersions { .. }
             | Self::UncertainVersion { .. }
@@ -328,6 +334,11 @@ impl StackWarning {
             | Self::CredentialsLost { service: name }
             | Self::ReferencesRenewed { service: name, .. }
             | Self::RemovedForPort { successor: name, .. } => name.clone(),
+            Self::Unmet(
+                Unmet::Immutable { name, .. }
+                | Unmet::VolumeOptions { volume: name, .. }
+                | Unmet::ScheduledService { service: name, .. },
+            ) => name.clone(),
             Self::ValueEmptied(value) => value.settings.join(","),
             Self::ValueDefaulted(value) => value.settings.join(","),
             Self::Skipped { kind, name, .. } => format!("{}/{name}", kind.path()),
@@ -414,13 +425,19 @@ impl fmt::Display for StackWarning {
             Self::VolumesRemain(names) => {
                 write!(f, "Volumes stay on their nodes: {}", list(names))
             }
-            Self::NetworkDiffers(differences) => write!(
-                f,
-                "Networks are immutable, so these changes are ignored: {}",
-                list(differences)
-            ),
+            Self::Unmet(unmet) => unmet.fmt(f),
             Self::SecretNotCompared => f.write_str(
-                "Secrets can't be compared in advance. The deploy stops if this one has changed.",
+                "Not compared, because it has no hash yet. The deploy stops if it has changed.",
+            ),
+            Self::RotationKept { family, version } => write!(
+                f,
+                "Keeps the rotated secret {version}, although the files have an earlier version. \
+                 To go back, use --rotate-secret {family}."
+            ),
+            Self::KeepsInitialPassword { variable } => write!(
+                f,
+                "Keeps its old password, because it reads {variable} only when it is initialized. \
+                 Change the password in the database too, or clients are rejected."
             ),
             Self::QuotesKept(variables) => variables.fmt(f),
             Self::TrailingNewline => f.write_str(
@@ -450,8 +467,10 @@ impl fmt::Display for StackWarning {
                 "After this, `docker stack deploy` fails if the file has the new content, and \
                  otherwise reverts the rotation. Use `skep stack deploy`.",
             ),
-            Self::DeployRevertsRotation { new_name } => {
-                write!(f, "The next deploy reverts this unless the Compose file names {new_name}.")
+            Self::DeployRevertsRotation { kind, new_name } => {
+                let is_secret = *kind == StackObject::Secret;
+                let deploy = if is_secret { "`docker stack deploy`" } else { "The next deploy" };
+                write!(f, "{deploy} reverts this unless the Compose file names {new_name}.")
             }
             Self::RotationSkipsRerun { service } => {
                 write!(

@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Context, Error, Result, anyhow};
 use skep_action::{
     follow::PlanTracker,
-    plan::{Change, FlagError, PlanOutline, Target, maintenance::MaintenanceError},
+    plan::{Change, FlagError, PlanOutline, StackPlan, Target, maintenance::MaintenanceError},
 };
 use skep_cluster::{
     Store, TaskScope,
@@ -182,6 +182,14 @@ impl<'cx> PlanApplier<'cx> {
 
     pub fn is_dry_run(&self) -> bool {
         self.grant.is_none()
+    }
+
+    /// Returns the stack's plan of the last operation, unless it was only shown.
+    pub fn applied_plan(&self) -> Option<&StackPlan> {
+        match self.operation.as_ref().and_then(Operation::proposal) {
+            Some(Proposal::Stack(plan)) if !self.is_dry_run() => Some(plan),
+            _ => None,
+        }
     }
 
     /// Returns the tracker of the last operation, if that has started to write a stack's plan.

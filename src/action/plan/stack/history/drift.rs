@@ -14,7 +14,7 @@ use super::{
     deploys::{
         DEPLOY_WINDOW, KnownDeploy, Member, external_deploys, is_same_image, skep_deploys, written,
     },
-    is_same_except_policy, removed_since, with_force_update_of,
+    is_same_except_policy, removed_since, with_force_update_of, with_scheduled_replicas_of,
 };
 use crate::{
     plan::object::policy::{has_canary_policy, set_policy, update_policy},
@@ -122,7 +122,8 @@ fn service_drift(
     store: &Store,
 ) -> Option<ServiceDrift> {
     let mut current = without_temporary_changes(&serde_json::from_str(&service.spec).ok()?);
-    let mut before = with_force_update_of(&current, &baseline.spec);
+    let before = with_force_update_of(&current, &baseline.spec);
+    let mut before = with_scheduled_replicas_of(&current, &before);
     // A start adds its pin to protect the data, not to depart from the Compose files.
     remove_start_pin(&mut current);
     remove_start_pin(&mut before);

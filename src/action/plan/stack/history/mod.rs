@@ -16,6 +16,7 @@ pub use self::{
     drift::detect_drift,
     stack::{PastDeploy, PastService, past_deploys},
 };
+use super::scheduled::with_scheduled_replicas_of;
 use crate::plan::{
     change::history::{is_same_except_policy, reverted_versions, with_force_update_of},
     object::policy::{has_canary_policy, set_policy, update_policy},
@@ -67,7 +68,7 @@ fn produced_spec(deploy: &StackDeploy, version: &SpecVersion) -> bool {
 /// The canary policy is temporary. It is never restored, and removing it does not count as a change
 /// by itself.
 fn rollback_spec(current: &Value, deployed: &Value) -> Value {
-    let mut spec = with_force_update_of(current, deployed);
+    let mut spec = with_scheduled_replicas_of(current, &with_force_update_of(current, deployed));
     let is_left_over = has_canary_policy(current) && is_same_except_policy(&spec, current);
     if is_left_over || has_canary_policy(&spec) {
         set_policy(&mut spec, update_policy(current));

@@ -1,0 +1,115 @@
+//! Keeps a deploy from undoing the rotation of a secret, which may have replaced a leaked password.
+
+use std::cmp::Reverse;
+
+use serde_json::{Value, json};
+use skep_cluster::{Store, Subject, spec::items};
+
+use super::{
+    RecordedWrite, Recording, StackWarning,
+    rotate::{family_of, referenced_ids, replace_references_in},
+    secret_hashes::{hash_of, is_rotated_version, replaced_hashes},
+    service::runs_again,
+};
+use crate::{
+    plan::object::{id_of, name_of},
+    spec::StackObject,
+};
+
+/// Points a service at the rotated version of each secret of which the files have an earlier one.
+/// Returns a note for each of those secrets.
+pub(super) fn keep_rotated_secrets(
+    write: &mut RecordedWrite,
+    recording: &Recording,
+    store: &Store,
+) -> Vec<StackWarning> {
+    let kind = StackObject::Secret;
+    let references = items(&write.body["TaskTemplate"]["ContainerSpec"]["Secrets"]);
+    let mut kept = Vec::new();
+    for reference in references {
+        let id = reference["SecretID"].as_str().unwrap_or_default();
+        let Some(planned) = recording.known_objects.by_id(kind, id) else { continue };
+        // The target of an external secret is its key in the Compose files, unless they set another.
+        let target = reference["File"]["Name"].as_str().unwrap_or_default();
+        let names = [name_of(planned), family_of(planned), target];
+        if !names.iter().any(|name| recording.is_rotation_requested(name)) {
+            let version = version_to_keep(planned, write, recording, store);
+            kept.extend(version.map(|version| (planned, version)));
+        }
+    }
+
+    let mut notes = Vec::new();
+    for (planned, version) in kept {
+        let new = (id_of(version), name_of(version));
+        replace_references_in(&mut write.body, kind, id_of(planned), new);
+        notes.push(rotation_kept(version));
+    }
+    notes
+}
+
+/// Returns an entry for each secret of which `listed` has only rotated versions. It has the ID of the
+/// newest version, so that the Compose files can keep the name of an external secret.
+pub(crate) fn stand_ins_for_removed_secrets(listed: &[Value]) -> Vec<Value> {
+    let mut versions = Vec::from_iter(listed.iter().filter(|secret| is_rotated_version(secret)));
+    versions.sort_unstable_by_key(|version| (family_of(version), Reverse(created_at(version))));
+    versions.dedup_by_key(|version| family_of(*version));
+    versions.retain(|version| listed.iter().all(|other| name_of(other) != family_of(version)));
+
+    let stand_in =
+        |version| json!({ "ID": id_of(version), "Spec": { "Name": family_of(version) } });
+    versions.into_iter().map(stand_in).collect()
+}
+
+pub(super) fn rotation_kept(version: &Value) -> StackWarning {
+    let family = family_of(version).to_owned();
+    StackWarning::RotationKept { family, version: name_of(version).to_owned() }
+}
+
+/// Returns the version that the service of `write` gets instead of the secret `planned`.
+fn version_to_keep<'r>(
+    planned: &Value,
+    write: &RecordedWrite,
+    recording: &'r Recording,
+    store: &Store,
+) -> Option<&'r Value> {
+    let objects = &recording.known_objects;
+    let secrets = objects.of_kind(StackObject::Secret);
+    let family = Vec::from_iter(secrets.filter(|secret| family_of(secret) == family_of(planned)));
+    let mut later = family.clone();
+    later.retain(|version| replaces(version, planned));
+
+    // A service may use two versions on purpose, such as an old key and a new one.
+    let planned_ids = referenced_ids(&write.body, StackObject::Secret);
+    if later.is_empty() || later.iter().any(|version| planned_ids.contains(&id_of(version))) {
+        return None;
+    }
+
+    let current = objects.by_name(StackObject::Service, name_of(&write.body));
+    let own = current.map(|service| referenced_ids(&service["Spec"], StackObject::Secret));
+    let is_own = |secret: &Value| own.iter().flatten().any(|id| *id == id_of(secret));
+    // A rotation skips a finished migration, which needs the new version only for its next run.
+    if is_own(planned) && !runs_again(write, recording, store) {
+        return None;
+    }
+
+    let is_used = |secret: &Value| {
+        is_own(secret) || !store.users_of(&Subject::Secret(id_of(secret).into())).is_empty()
+    };
+    // If services use only earlier versions, the rotation has been undone.
+    if family.iter().any(|secret| is_used(secret)) {
+        later.retain(|version| is_used(version));
+    }
+    later.into_iter().max_by_key(|version| (is_own(version), created_at(version)))
+}
+
+/// Returns true if a rotation to `version` has come after `other`, a secret of the same family.
+fn replaces(version: &Value, other: &Value) -> bool {
+    let age = |secret| (created_at(secret), is_rotated_version(secret));
+    // A rotation back to earlier content reuses the older version.
+    let is_listed = replaced_hashes(version).any(|hash| Some(hash) == hash_of(other));
+    is_rotated_version(version) && (age(version) > age(other) || is_listed)
+}
+
+pub(super) fn created_at(secret: &Value) -> Option<jiff::Timestamp> {
+    secret["CreatedAt"].as_str()?.parse().ok()
+}
