@@ -125,7 +125,7 @@ fn is_password(variable: &str, setting: &ComposeSetting, value: &Value) -> bool 
     {
         return looks_secret(name, SAMPLE);
     }
-    !mask_text(&filled).contains(SAMPLE)
+    filled.contains(SAMPLE) && !mask_text(&filled).contains(SAMPLE)
 }
 
 /// Returns the defaults that take the place of unset variables in `value`.
