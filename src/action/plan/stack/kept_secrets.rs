@@ -52,7 +52,7 @@ pub(super) fn keep_rotated_secrets(
 pub(crate) fn stand_ins_for_removed_secrets(listed: &[Value]) -> Vec<Value> {
     let mut versions = Vec::from_iter(listed.iter().filter(|secret| is_rotated_version(secret)));
     versions.sort_unstable_by_key(|version| (family_of(version), Reverse(created_at(version))));
-    versions.dedup_by_key(|version| family_of(*version));
+    versions.dedup_by_key(|version| family_of(version));
     versions.retain(|version| listed.iter().all(|other| name_of(other) != family_of(version)));
 
     let stand_in =
