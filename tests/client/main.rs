@@ -17,6 +17,7 @@ mod clusters;
 mod compose;
 mod crashes;
 mod data_model;
+mod deployed_secrets;
 mod disclosure;
 mod docker_cli;
 mod docker_flags;

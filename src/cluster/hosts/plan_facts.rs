@@ -183,8 +183,14 @@ impl NodeQuery {
             (!hosts.is_empty()).then(|| format!("{subject} on {names}"))
         };
         let mut gaps = Vec::from_iter(describe("the data", self.unknown_data.iter().collect()));
-        gaps.extend(describe("anonymous volumes", self.nodes_with_unknown_volumes(facts)));
-        gaps.extend(describe("the image", self.nodes_that_may_lack_an_image(store)));
+        let for_volumes = self.nodes_with_unknown_volumes(facts);
+        let for_images = self.nodes_that_may_lack_an_image(store);
+        let subject = match (for_images.is_empty(), for_volumes.is_empty()) {
+            (true, _) => "anonymous volumes",
+            (false, true) => "images",
+            (false, false) => "images and volumes",
+        };
+        gaps.extend(describe(subject, [for_volumes, for_images].concat()));
         gaps.extend(describe("bind sources", unchecked.map(|(node, _)| node).collect()));
         let has_gnu_tar = |node: &NodeId| matches!(facts.surveys.get(node), Some(Ok(survey)) if survey.has_gnu_tar);
         let without_tar = self.attributes.iter().filter(|node| !has_gnu_tar(node));

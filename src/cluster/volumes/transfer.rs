@@ -61,6 +61,8 @@ pub struct VolumeCopy {
     /// The storage behind a volume that is not plain.
     pub storage: Option<Storage>,
     pub provider: Provider,
+    /// The driver's options, which may contain a password.
+    pub options: BTreeMap<String, String>,
     /// The volume's directory on its node.
     pub mountpoint: Option<String>,
     pub labels: BTreeMap<String, String>,

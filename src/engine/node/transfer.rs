@@ -172,6 +172,7 @@ impl Engine {
             provider: volume.provider(),
             is_plain: volume.is_plain(),
             storage: (!volume.is_plain()).then(|| volume.storage()),
+            options: volume.options.unwrap_or_default(),
             mountpoint: volume.mountpoint,
             labels: volume.labels.unwrap_or_default(),
             created: volume.created_at.as_deref().and_then(Timestamp::parse),
