@@ -78,6 +78,9 @@ pub enum EngineError {
     /// The engine can't load its Swarm certificate.
     #[error("{endpoint}: {}. {} ({message})", .fault.summary(), .fault.advice())]
     SwarmCertificate { endpoint: String, fault: super::CertificateFault, message: String },
+    /// The engine's Swarm component has stopped, as after damage to a manager's Raft log.
+    #[error("{endpoint}: Swarm has failed on this node: {message}")]
+    SwarmFailed { endpoint: String, message: String },
     /// The manager can't reach a majority of the managers.
     #[error(
         "{endpoint}: no quorum: {}. If the other managers have a leader, this one is cut off. \
@@ -227,6 +230,7 @@ impl EngineError {
             | Self::Worker { .. }
             | Self::Locked { .. }
             | Self::SwarmCertificate { .. }
+            | Self::SwarmFailed { .. }
             | Self::TooOld { .. }
             | Self::TooNew { .. }
             | Self::NotFound { .. }

@@ -254,6 +254,11 @@ impl Engine {
             let manager = Some(Box::new(info.responding_manager()));
             return Err(EngineError::NoQuorum { endpoint, message, managers: manager });
         }
+        // A manager that can't load its state doesn't report itself as a manager.
+        if swarm.local_node_state == "error" {
+            let message = message_or_state(message, "Swarm: error");
+            return Err(EngineError::SwarmFailed { endpoint, message });
+        }
         if !swarm.control_available {
             let is_address = |addr: &&String| addr.len() <= MAX_ADDRESS_LEN;
             let peers = swarm.remote_managers.iter().map(|peer| &peer.addr);

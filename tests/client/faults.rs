@@ -299,3 +299,20 @@ async fn read_is_retried_once_when_its_connection_is_closed() {
         assert_eq!(Engine::new(Connector::new(proxy.endpoint())).nodes().await.is_ok(), succeeds);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn manager_whose_swarm_has_failed_reports_the_reason_of_its_engine() {
+    let (demo, _dir) = crate::serve("calm", &["worker"]);
+    let proxy = crate::mock_proxy::MockProxy::new(demo.socket());
+    let endpoint = proxy.endpoint().to_string();
+    let (_, _, err) = crate::skep_at(&endpoint, "service ls").await;
+    assert!(err.contains("is a worker"), "{err}");
+
+    let info = r#"{"Swarm":{"LocalNodeState":"error","Error":"irreparable WAL error"}}"#;
+    proxy.respond("/info", format!("200 OK\r\nContent-Length: {}\r\n\r\n{info}", info.len()));
+    for line in ["service ls", "why", "check"] {
+        let (_, out, err) = crate::skep_at(&endpoint, line).await;
+        let text = out + &err;
+        assert!(text.contains("irreparable WAL") && !text.contains("worker"), "{line}: {text}");
+    }
+}

@@ -147,6 +147,9 @@ fn explain(error: &EngineError) -> (&'static str, &'static str) {
         }
         EngineError::Locked { .. } => ("the Swarm is locked", "Run 'docker swarm unlock' there."),
         EngineError::SwarmCertificate { fault, .. } => (fault.summary(), fault.advice()),
+        EngineError::SwarmFailed { .. } => {
+            ("Swarm has failed on this node", "Run 'skep check' to see the engine's error.")
+        }
         EngineError::NoQuorum { .. } => {
             ("no quorum", "Bring more than half of the managers back online.")
         }
