@@ -38,7 +38,7 @@ pub struct DemoServeArgs {
     pub seed: u64,
     /// Inject a fault (can be repeated): delay=MS, cut, garbage, error, endless, no-leader,
     /// worker, locked, expired, old, new, skip-events, stall-logs, endless-logs,
-    /// silent-logs=NODE, broken-logs=NODE, conflict, wrong-cluster, silent,
+    /// silent-logs=NODE, broken-logs=NODE, truncated-logs=NODE, conflict, wrong-cluster, silent,
     /// silent=PART@FROM-UNTIL, hostile, deny=PART, cut-events=MS
     #[arg(long, value_name = "FAULT")]
     pub fault: Vec<String>,

@@ -51,6 +51,8 @@ pub struct Faults {
     pub endless_logs: bool,
     /// A node whose task logs open but never produce output, as if it were hung or disconnected.
     pub silent_logs: Option<String>,
+    /// A node whose log files were truncated. A tail never ends, and no new line is followed.
+    pub truncated_logs: Option<String>,
     /// A node whose task logs end with an engine error.
     pub broken_logs: Option<String>,
     /// List responses never end.
@@ -91,6 +93,7 @@ impl Faults {
                 ("cut-events", Some(ms)) => {
                     faults.cut_events = Some(parse_millis("cut-events", ms)?)
                 }
+                ("truncated-logs", Some(node)) => faults.truncated_logs = Some(node.to_owned()),
                 ("silent-logs", Some(node)) => faults.silent_logs = Some(node.to_owned()),
                 ("broken-logs", Some(node)) => faults.broken_logs = Some(node.to_owned()),
                 ("cut", None) => faults.cut = true,

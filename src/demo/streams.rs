@@ -151,7 +151,8 @@ pub(super) fn log_stream(shared: &Shared, tasks: Vec<String>, query: &Query) -> 
             let nodes = tasks.iter().filter_map(|t| sim.find_task(t)?.node.as_ref());
             nodes.filter_map(|id| sim.nodes.get(id)).any(|n| n.hostname == *hostname)
         };
-        if runs_on(&shared.faults.silent_logs) {
+        let is_truncated = runs_on(&shared.faults.truncated_logs);
+        if runs_on(&shared.faults.silent_logs) || is_truncated && tail.is_some() {
             return tx.closed().await;
         }
         if runs_on(&shared.faults.broken_logs) {
@@ -190,6 +191,9 @@ pub(super) fn log_stream(shared: &Shared, tasks: Vec<String>, query: &Query) -> 
             }
             if !follow || all_exited {
                 return;
+            }
+            if is_truncated {
+                return tx.closed().await;
             }
             tokio::select! {
                 () = tx.closed() => return,

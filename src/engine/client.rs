@@ -41,12 +41,17 @@ pub struct Engine {
     pub(super) gate: Gate,
     /// The response to the probe's `/info`, which also describes the manager's own node.
     pub(super) first_info: Arc<OnceLock<Bytes>>,
+    pub(super) truncated_logs: crate::logs::TruncatedLogs,
 }
 
 impl Engine {
     /// Creates a read-only client. No request is sent yet.
     pub fn new(connector: Connector) -> Self {
-        Self { gate: Gate::new(connector, API_MIN), first_info: Arc::default() }
+        Self {
+            gate: Gate::new(connector, API_MIN),
+            first_info: Arc::default(),
+            truncated_logs: Default::default(),
+        }
     }
 
     /// Returns a client that shares this client's connections and may send the granted writes.

@@ -137,6 +137,14 @@ pub enum EngineError {
     /// A log stream ended with an error message from the engine.
     #[error("{message}")]
     LogStream { message: String },
+    /// A log is too expensive to follow, or to read repeatedly.
+    #[error(
+        "the log file was truncated, so Docker can't follow it or find its end. Replace the task \
+         to repair it"
+    )]
+    LogTruncated,
+    #[error("the node responds, but takes too long to search the log")]
+    LogTooSlow,
     /// The request was blocked because the connection is read-only.
     #[error("read-only: {method} {path} was not sent")]
     ReadOnly { method: String, path: String },
@@ -187,6 +195,8 @@ impl EngineError {
                 | Self::TooLarge { .. }
                 | Self::Api { .. }
                 | Self::LogStream { .. }
+                | Self::LogTruncated
+                | Self::LogTooSlow
                 | Self::ReadOnly { .. }
         )
     }
@@ -237,6 +247,8 @@ impl EngineError {
             | Self::Forbidden { .. }
             | Self::AllForbidden { .. }
             | Self::LogStream { .. }
+            | Self::LogTruncated
+            | Self::LogTooSlow
             | Self::ReadOnly { .. }
             | Self::OutOfSequence => false,
         }

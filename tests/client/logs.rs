@@ -5,12 +5,21 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use skep::{
     cluster::{Delta, Node, Task, evidence::Reading},
-    engine::connect::{Connector, Endpoint},
+    engine::{
+        Engine, LogRequest,
+        connect::{Connector, Endpoint},
+    },
     session::{Collector, LogAccess, connect_and_probe, load_once},
     triage::evidence::EvidenceRequest,
 };
+use tokio::time::timeout;
 
-use super::{host, mock_proxy::MockProxy, serve, skep, tui::LONG_TIMEOUT};
+use super::{
+    host,
+    mock_proxy::{MockProxy, ProxyAction},
+    serve, skep,
+    tui::LONG_TIMEOUT,
+};
 use crate::support::skep_command;
 
 /// Returns the nodes that appear in the logs of `service`.
@@ -255,4 +264,66 @@ async fn search_without_a_name_covers_all_services() {
     assert_eq!(code, 0, "{stderr}");
     assert!(lines.contains("shop_web.") && lines.contains("edge_proxy."), "{lines}");
     assert_eq!(skep(&["-H", &host(&demo), "logs"]).await.0, 64);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn truncated_log_shows_its_last_lines_and_is_not_blamed_on_the_node() {
+    let (healthy, _dir) = serve("calm", &[]);
+    let node = nodes(&host(&healthy), "shop_db").await.remove(0);
+    let (demo, _dir) = serve("calm", &[&format!("truncated-logs={node}")]);
+
+    let (code, lines, err) = skep(&["-H", &host(&demo), "logs", "shop_db", "--tail", "3"]).await;
+    assert_eq!((code, lines.lines().count()), (0, 3), "{lines}{err}");
+    assert!(err.contains("truncated") && !err.contains("not responding"), "{err}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn truncated_log_is_followed_without_another_request_for_its_tail() {
+    let (demo, _dir) = serve("calm", &["truncated-logs=mgr-1"]);
+    let tasks = MockProxy::new(demo.socket()).get_body("/containers/json").await;
+    let tasks: Vec<serde_json::Value> = serde_json::from_str(&tasks).unwrap();
+    let task = tasks.iter().find_map(|own| own["Labels"]["com.docker.swarm.task.id"].as_str());
+    let engine = Engine::new(Connector::new(Endpoint::Unix(demo.socket().to_owned())));
+    let tail_requests = || {
+        let requests = demo.requests().into_iter();
+        requests.filter(|line| line.contains("/logs") && !line.contains("tail=all")).count()
+    };
+
+    let mut counts = Vec::new();
+    for _ in 0..2 {
+        let request = LogRequest { follow: true, tail: Some(2), since: None };
+        let mut stream = engine.task_logs(&task.unwrap().into(), request).await.unwrap();
+        let mut lines = 0;
+        while let Some(batch) = timeout(LONG_TIMEOUT, stream.next()).await.unwrap().unwrap() {
+            lines += batch.len();
+        }
+        assert!(stream.is_truncated() && lines == 2, "{lines}");
+        counts.push(tail_requests());
+    }
+    assert!(counts[0] > 0 && counts[0] == counts[1], "{counts:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_tail_is_awaited_while_its_node_responds() {
+    let (demo, _dir) = serve("calm", &[]);
+    let proxy = MockProxy::new(demo.socket());
+    let upstream = demo.socket().to_owned();
+    let (release, released) = tokio::sync::watch::channel(());
+    let mut release = Some(release);
+    let mut checks = 0;
+    proxy.handler(move |line| {
+        if line.contains("tail=3&") {
+            return ProxyAction::HoldBody(released.clone(), upstream.clone());
+        }
+        // The fifth check comes after the time at which a silent node is given up.
+        checks += usize::from(line.contains("tail=1&"));
+        if checks == 5 {
+            release.take();
+        }
+        ProxyAction::Forward(upstream.clone())
+    });
+
+    let endpoint = proxy.endpoint().to_string();
+    let (code, lines, err) = skep(&["-H", &endpoint, "logs", "shop_db", "--tail", "3"]).await;
+    assert_eq!((code, lines.lines().count(), &*err), (0, 3, ""), "{lines}");
 }

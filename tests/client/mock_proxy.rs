@@ -21,6 +21,8 @@ pub enum ProxyAction {
     Respond(String),
     /// Forwards the request once the sender of this channel has been dropped.
     Hold(watch::Receiver<()>, PathBuf),
+    /// Like [`Self::Hold`], but passes on the head of the response at once.
+    HoldBody(watch::Receiver<()>, PathBuf),
     /// Closes the connection without forwarding the request.
     LoseRequest,
     /// Forwards the request, and closes the connection instead of passing on the response.
@@ -182,6 +184,16 @@ async fn handle_request(
                 copied = tokio::io::copy(&mut client, &mut request) => copied.map(drop),
                 first_byte = response.read_u8() => first_byte.map(drop),
             }
+        }
+        ProxyAction::HoldBody(mut released, engine) => {
+            let mut engine = send_head(engine).await?;
+            let mut response_head = Vec::new();
+            while !response_head.ends_with(b"\r\n\r\n") {
+                response_head.push(engine.read_u8().await?);
+            }
+            client.write_all(&response_head).await?;
+            let _ = released.changed().await;
+            tokio::io::copy_bidirectional(&mut client, &mut engine).await.map(drop)
         }
         ProxyAction::Forward(engine) | ProxyAction::Hold(_, engine) => {
             let mut engine = send_head(engine).await?;

@@ -18,6 +18,9 @@ pub enum SourceError {
     /// The engine does not know the task or the container.
     #[error("{0}")]
     NotFound(String),
+    /// The log file was truncated. Its lines still arrive, but late.
+    #[error("{0}")]
+    Truncated(String),
     #[error("{0}")]
     Other(String),
 }

@@ -44,10 +44,12 @@ pub(crate) async fn read_last_lines(
     count: usize,
     timeout: Duration,
 ) -> Result<Vec<(Timestamp, String)>, String> {
+    let mut has_responded = false;
     let read = async {
         let mut lines = Vec::new();
         let mut stream = open.await?;
         while let Some(frames) = stream.next().await? {
+            has_responded = true;
             for mut frame in frames {
                 frame.text.truncate(MAX_LINE_BYTES);
                 lines.extend(frame.at.map(|at| (at, plain_text(&frame.text))));
@@ -57,7 +59,9 @@ pub(crate) async fn read_last_lines(
         }
         Ok::<_, EngineError>(lines)
     };
-    let lines =
-        tokio::time::timeout(read_timeout(timeout), read).await.map_err(|_| NODE_NOT_RESPONDING)?;
-    lines.map_err(|error| error.to_string())
+    match tokio::time::timeout(read_timeout(timeout), read).await {
+        Ok(lines) => lines.map_err(|error| error.to_string()),
+        Err(_) if has_responded => Err(EngineError::LogTooSlow.to_string()),
+        Err(_) => Err(NODE_NOT_RESPONDING.to_owned()),
+    }
 }

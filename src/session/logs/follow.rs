@@ -48,6 +48,11 @@ const MAX_UNREPORTED_PAUSE: Duration = Duration::from_secs(5);
 /// Timeout for a one-off log read, such as a stall check.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A truncated log is read again after this many times the duration of the last read.
+const TRUNCATED_LOG_PAUSE_FACTOR: u32 = 4;
+/// The minimum time between two signs that a read without lines is making progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The position at which to start reading a log for the first time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StartPosition {
@@ -84,6 +89,8 @@ struct LogState {
     error_reported: AtomicBool,
     /// Whether the log has been checked for a stall before.
     was_checked: AtomicBool,
+    /// Whether the UI was told that the file is truncated.
+    is_truncated: AtomicBool,
     delivered: Mutex<DeliveredLines>,
 }
 
@@ -360,6 +367,13 @@ impl Tail {
                     tokio::time::sleep(MIN_RETRY_DELAY).await;
                     continue;
                 }
+                StreamEnd::Clean if self.state.is_truncated.load(Ordering::Relaxed) => {
+                    // A read without new lines has mostly waited for some.
+                    let pause = started_at.elapsed() * TRUNCATED_LOG_PAUSE_FACTOR;
+                    let pause = if received_any { pause } else { pause.min(MAX_RETRY_DELAY) };
+                    tokio::time::sleep(pause).await;
+                    continue;
+                }
                 StreamEnd::Clean => {}
                 StreamEnd::Broken(error) => {
                     self.state.error_reported.store(true, Ordering::Relaxed);
@@ -383,9 +397,20 @@ impl Tail {
     /// Reports that the log is readable again, if an error was reported.
     async fn clear_error(&self) -> Result<(), UiClosed> {
         if self.state.error_reported.swap(false, Ordering::Relaxed) {
+            self.state.is_truncated.store(false, Ordering::Relaxed);
             self.report_error(None).await?;
         }
         Ok(())
+    }
+
+    /// Reports when the log turns out to be truncated, and when it no longer is.
+    async fn report_truncation(&self, is_truncated: bool) -> Result<(), UiClosed> {
+        if self.state.is_truncated.swap(is_truncated, Ordering::Relaxed) == is_truncated {
+            return Ok(());
+        }
+        self.state.error_reported.store(false, Ordering::Relaxed);
+        let reason = SourceError::Truncated(EngineError::LogTruncated.to_string());
+        self.report_error(is_truncated.then_some(reason)).await
     }
 
     /// Reads one stream to the end. Also returns whether it delivered any new lines.
@@ -406,12 +431,24 @@ impl Tail {
         let mut overlapped = !resumed;
         let mut received_any = false;
         let mut stall_check_delay = STALL_CHECK_DELAY;
+        let mut progress_at = Instant::now();
         loop {
             let frames = match self.next(&mut stream, follow, &mut stall_check_delay).await {
                 Ok(Some(frames)) => frames,
                 Ok(None) => return (StreamEnd::Clean, received_any),
                 Err(end) => return (end, received_any),
             };
+            if self.report_truncation(stream.is_truncated()).await.is_err() {
+                return (StreamEnd::UiClosed, received_any);
+            }
+            if frames.is_empty() && !follow && progress_at.elapsed() >= PROGRESS_INTERVAL {
+                progress_at = Instant::now();
+                let progress = Event::Lines(self.view, self.source.clone(), Vec::new());
+                if self.out.send(progress).await.is_err() {
+                    return (StreamEnd::UiClosed, received_any);
+                }
+            }
+
             // Hold the lock while sending so that an aborted stream cannot cause duplicate lines.
             let mut delivered = self.state.delivered.lock().await;
             let mut new_frames = Vec::with_capacity(frames.len());
@@ -468,7 +505,7 @@ impl Tail {
         follow: bool,
         first_delay: &mut Duration,
     ) -> Result<Option<Vec<LogFrame>>, StreamEnd> {
-        if !follow {
+        if !follow || stream.is_truncated() {
             return stream.next().await.map_err(StreamEnd::Broken);
         }
         let mut idle_timeout = *first_delay;
@@ -525,13 +562,16 @@ impl Tail {
         let read_newest = async {
             let mut stream = access.open(&self.source, request).await?;
             let mut newest = None;
-            while let Some(frames) = stream.next().await? {
+            while !stream.is_truncated() {
+                let Some(frames) = stream.next().await? else { return Ok(newest) };
                 newest = frames.iter().map(|f| f.at).max().unwrap_or(newest).max(newest);
             }
-            Ok::<_, EngineError>(newest)
+            Err(EngineError::LogTruncated)
         };
         match tokio::time::timeout(READ_TIMEOUT, read_newest).await {
             Ok(Ok(newest)) if last.is_some() && newest > last => StallCheck::Stalled,
+            // A stream that was open at the truncation gets no further line.
+            Ok(Err(EngineError::LogTruncated)) => StallCheck::Stalled,
             Ok(Err(error @ EngineError::LogStream { .. })) => {
                 StallCheck::Unreadable(source_error(&error))
             }

@@ -8,7 +8,7 @@ use std::{
 use skep_base::text::pluralize;
 use skep_cluster::{
     Delta, NodeId, TaskId, Timestamp,
-    logs::{Criteria, Selector, entry_count},
+    logs::{Criteria, Selector, SourceError, entry_count},
 };
 use skep_engine::{
     Engine, EngineError, LogFrame, LogRequest,
@@ -244,6 +244,10 @@ impl TailReader {
     fn handle_event(&mut self, event: Event) {
         match event {
             Event::Lines(_, LogSourceId::Task(task), frames) => self.handle_lines(task, frames),
+            Event::LogError(_, LogSourceId::Task(task), Some(SourceError::Truncated(reason))) => {
+                let name = self.context.name(&task);
+                self.pending.push(LogEvent::Warning(format!("{name}: {reason}")));
+            }
             Event::LogError(_, LogSourceId::Task(task), Some(error)) => {
                 // Without `follow`, do not wait for an unreadable log.
                 self.silence.close(&task);
@@ -264,6 +268,9 @@ impl TailReader {
 
     fn handle_lines(&mut self, task: TaskId, mut frames: Vec<LogFrame>) {
         self.silence.record_activity(&task);
+        if frames.is_empty() {
+            return;
+        }
         if self.follow {
             self.unreadable.remove(&task);
         }

@@ -66,6 +66,10 @@ impl Stream {
         let (mut stream, route) = open(&self.access, node, log, request).await?;
         let mut event = StreamEvent::Opened(route);
         while self.updates.send_timeout(self.update(event), MAX_DELIVERY_TIME).await.is_ok() {
+            // The lines would cost a read of the whole file at every attempt.
+            if stream.is_truncated() {
+                return Err(EngineError::LogTruncated);
+            }
             let Some(frames) = stream.next().await? else {
                 return Ok(StreamEvent::Ended);
             };
@@ -117,10 +121,12 @@ pub(crate) async fn read_activity(
     let node = connected_engine(access, log).await;
     let (mut stream, _) = open(access, node, log, request).await.ok()?;
     let mut lines = Vec::new();
-    while let Some(frames) = stream.next().await.ok()? {
+    while !stream.is_truncated()
+        && let Some(frames) = stream.next().await.ok()?
+    {
         lines.extend(frames.into_iter().map(RawLine::from));
         // Enforce the limit even if the engine ignores it.
         lines.drain(..lines.len().saturating_sub(FIRST_TAIL));
     }
-    Some(service.activity_in(&lines))
+    (!stream.is_truncated()).then(|| service.activity_in(&lines))
 }

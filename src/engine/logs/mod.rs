@@ -1,9 +1,12 @@
 //! Streams the log of a task or container and splits the engine's frames into lines.
 
+mod silence;
+mod truncated;
+
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::BoxFuture};
 use skep_base::text::truncate_message;
 use skep_cluster::{
     ContainerId, TaskId, Timestamp,
@@ -11,6 +14,11 @@ use skep_cluster::{
 };
 use tokio::{sync::mpsc, time::timeout};
 
+pub(crate) use self::truncated::TruncatedLogs;
+use self::{
+    silence::{SilentLog, Start},
+    truncated::TruncatedLog,
+};
 use super::{
     client::Engine,
     error::{EngineError, Result},
@@ -35,8 +43,9 @@ const MAX_FRAME_LEN: usize = 4 << 20;
 const MAX_BATCH_BYTES: usize = 256 << 10;
 /// How long the lines of a log's history are collected before they are passed on.
 const BATCH_TIME: Duration = Duration::from_millis(20);
-/// A followed log that sends nothing for this long counts as empty.
-const FIRST_LINE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A followed log that sends nothing for this long counts as empty. This leaves the time to find
+/// out that it is truncated.
+const FIRST_LINE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The stream that a log line came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,10 +84,20 @@ pub struct LogRequest {
     pub since: Option<Timestamp>,
 }
 
+impl LogRequest {
+    /// Returns true if the engine searches the file from its end.
+    fn has_tail(self) -> bool {
+        self.tail.is_some_and(|lines| lines > 0)
+    }
+}
+
 /// An open log that yields lines as they arrive.
 pub struct LogStream(Source);
 
 enum Source {
+    /// A request that has received no data yet, and its replacement if the file is truncated.
+    Starting(BoxFuture<'static, Result<Start>>, Option<Box<TruncatedLog>>, LogRequest),
+    Truncated(Box<TruncatedLog>),
     Api(Box<ApiStream>),
     /// The batches of [`ApiStream::send_batches`].
     History(mpsc::Receiver<Result<Vec<LogFrame>>>),
@@ -102,8 +121,11 @@ impl From<JournalStream> for LogStream {
 
 /// A log that the Engine API serves.
 struct ApiStream {
-    response: EngineResponse,
+    /// `None` once the request has been closed.
+    response: Option<EngineResponse>,
     reader: LogReader,
+    /// The result that [`Self::ready`] has waited for.
+    first: Option<Result<Option<Vec<LogFrame>>>>,
     /// An error that is held back until the lines received before it have been returned.
     pending_error: Option<EngineError>,
     end: End,
@@ -154,7 +176,15 @@ impl Engine {
     /// closed at that line. A node that doesn't respond looks like an empty log.
     pub async fn task_logs_so_far(&self, task: &TaskId, request: LogRequest) -> Result<LogStream> {
         let path = task_path(task);
-        let mut newest = self.newest_lines(&path).await?;
+        let mut newest = Vec::new();
+        if !self.truncated_logs.contains(&path) {
+            newest = self.newest_lines(&path).await?;
+        }
+        if self.truncated_logs.contains(&path) {
+            let log = TruncatedLog::new(self, &path, request).routine();
+            return Ok(LogStream(Source::Truncated(Box::new(log))));
+        }
+
         newest.retain(|line| line.at >= request.since);
         let end = newest.iter().filter_map(|line| line.at).max();
         match end {
@@ -173,7 +203,9 @@ impl Engine {
         let request = LogRequest { follow: true, tail: Some(1), since: None };
         let mut stream = self.open_log(path, request).await?;
         stream.end = End::AtLine(Timestamp::from_nanos(0));
+        let start = Box::new(SilentLog::new(self, path, request, stream)).start();
         let read = async {
+            let Start::Ready(mut stream) = start.await? else { return Ok(Vec::new()) };
             while let Some(lines) = stream.next().await? {
                 if !lines.is_empty() {
                     return Ok(lines);
@@ -198,12 +230,18 @@ impl Engine {
     }
 
     async fn logs(&self, path: &str, request: LogRequest) -> Result<LogStream> {
-        let stream = self.open_log(path, request).await?;
-        if request.follow {
-            Ok(LogStream(Source::Api(Box::new(stream))))
-        } else {
-            Ok(stream.into_history())
+        let fallback = Box::new(TruncatedLog::new(self, path, request));
+        let needs_intact_file = request.has_tail() || request.follow;
+        if needs_intact_file && self.truncated_logs.contains(path) {
+            return Ok(LogStream(Source::Truncated(fallback)));
         }
+
+        let stream = self.open_log(path, request).await?;
+        if request.follow && !request.has_tail() {
+            return Ok(LogStream(Source::Api(Box::new(stream))));
+        }
+        let start = Box::new(SilentLog::new(self, path, request, stream)).start();
+        Ok(LogStream(Source::Starting(start.boxed(), Some(fallback), request)))
     }
 
     async fn open_log(&self, path: &str, request: LogRequest) -> Result<ApiStream> {
@@ -218,8 +256,13 @@ impl Engine {
         );
         let response =
             self.get(&path, crate::connect::read_timeout(OPEN_TIMEOUT), Limits::LOG).await?;
-        let reader = LogReader::default();
-        Ok(ApiStream { response, reader, pending_error: None, end: End::OfStream })
+        Ok(ApiStream {
+            response: Some(response),
+            reader: LogReader::default(),
+            first: None,
+            pending_error: None,
+            end: End::OfStream,
+        })
     }
 }
 
@@ -228,17 +271,44 @@ fn task_path(task: &TaskId) -> String {
 }
 
 impl LogStream {
-    /// Returns the next batch of lines, or `None` at the end of the log.
+    /// Returns the next batch of lines, or `None` at the end of the log. An empty batch shows that
+    /// the node responds, although it has no lines to send yet.
     ///
     /// A log may be idle indefinitely, so there is no timeout. This method is cancel safe.
     pub async fn next(&mut self) -> Result<Option<Vec<LogFrame>>> {
-        match &mut self.0 {
-            Source::Api(stream) => stream.next().await,
-            Source::History(batches) => batches.recv().await.transpose(),
-            Source::Files(search) => search.next().await,
-            Source::Journal(journal) => journal.next().await,
-            Source::Lines(lines) => Ok(lines.take()),
+        loop {
+            let (start, fallback, request) = match &mut self.0 {
+                Source::Starting(start, fallback, request) => (start, fallback, *request),
+                Source::Truncated(log) => return log.next().await,
+                Source::Api(stream) => return stream.next().await,
+                Source::History(batches) => return batches.recv().await.transpose(),
+                Source::Files(search) => return search.next().await,
+                Source::Journal(journal) => return journal.next().await,
+                Source::Lines(lines) => return Ok(lines.take()),
+            };
+            match start.as_mut().await {
+                Ok(Start::Ready(stream)) if request.follow => self.0 = Source::Api(stream),
+                Ok(Start::Ready(stream)) => *self = stream.into_history(),
+                Ok(Start::Searching(log)) => {
+                    *start = log.start().boxed();
+                    return Ok(Some(Vec::new()));
+                }
+                Ok(Start::Truncated) => {
+                    self.0 = fallback.take().map_or(Source::Lines(None), Source::Truncated);
+                    return Ok(Some(Vec::new()));
+                }
+                Err(error) => {
+                    self.0 = Source::Lines(None);
+                    return Err(error);
+                }
+            }
         }
+    }
+
+    /// Returns true once the log's file is known to be truncated. Its lines then cost a read of the
+    /// whole file, and even a followed stream ends after them.
+    pub fn is_truncated(&self) -> bool {
+        matches!(self.0, Source::Truncated(_))
     }
 }
 
@@ -283,14 +353,27 @@ impl ApiStream {
         Ok(true)
     }
 
+    /// Waits until [`Self::next`] has a result. This method is cancel safe.
+    async fn ready(&mut self) {
+        self.first = Some(self.next().await);
+    }
+
+    fn close(&mut self) {
+        self.response = None;
+    }
+
     async fn next(&mut self) -> Result<Option<Vec<LogFrame>>> {
+        if let Some(first) = self.first.take() {
+            return first;
+        }
         if let Some(error) = self.pending_error.take() {
             return Err(error);
         }
         if self.end == End::Reached {
             return Ok(None);
         }
-        let Some(bytes) = self.response.next_chunk().await? else {
+        let Some(response) = &mut self.response else { return Ok(None) };
+        let Some(bytes) = response.next_chunk().await? else {
             let rest = self.reader.finish();
             return Ok((!rest.is_empty()).then_some(rest));
         };
@@ -298,7 +381,7 @@ impl ApiStream {
         let (mut lines, mut decode_error) = self.reader.feed(&bytes);
         // The engine sends each line separately, so batch everything that has already arrived.
         while bytes_read < MAX_BATCH_BYTES && decode_error.is_none() {
-            match self.response.next_chunk().now_or_never() {
+            match response.next_chunk().now_or_never() {
                 Some(Ok(Some(more))) => {
                     bytes_read += more.len();
                     let (new_lines, new_error) = self.reader.feed(&more);
@@ -314,9 +397,7 @@ impl ApiStream {
         }
         if let Some(decode_error) = decode_error {
             let error = match decode_error {
-                LogDecodeError::Malformed(reason) => {
-                    self.response.invalid_response_error(reason.into())
-                }
+                LogDecodeError::Malformed(reason) => response.invalid_response_error(reason.into()),
                 LogDecodeError::Engine(message) => EngineError::LogStream { message },
             };
             if lines.is_empty() {
