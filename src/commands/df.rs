@@ -14,7 +14,7 @@ use crate::{
     CommandContext,
     shared::{
         error::{UNKNOWN, WithExitCode, lookup_error},
-        output::{print, print_notices},
+        output::{print, print_notices, print_wrapped},
         table::{format_columns, json_text},
     },
 };
@@ -39,6 +39,43 @@ struct Row {
     machine: Machine,
 }
 
+impl Row {
+    /// Returns the used bytes that Docker's objects don't explain.
+    fn other_bytes(&self) -> Option<u64> {
+        let usage = self.usage.as_ref().ok().filter(|usage| usage.images.is_some())?;
+        Some(usage.unexplained(self.machine.combined_disk()?))
+    }
+
+    /// Describes a shortage that the sizes of Docker's objects don't show.
+    fn shortages(&self, full_percent: u64) -> Vec<String> {
+        let host = &self.host;
+        let mut shortages = Vec::new();
+        if let Some(inodes) = self.machine.inodes
+            && inodes.used_percent() >= full_percent
+        {
+            shortages.push(format!(
+                "{host} has {} of {} inodes free, and each new file needs one. To find the \
+                 directory with the most files, run 'du --inodes -x' on Docker's data directory.",
+                inodes.free, inodes.total
+            ));
+        }
+
+        let is_full =
+            self.machine.disk_share().is_some_and(|share| share * 100.0 >= full_percent as f64);
+        if let Some((other, disk)) = self.other_bytes().zip(self.machine.combined_disk())
+            && is_full
+            && other > disk.used() / 2
+        {
+            shortages.push(format!(
+                "Docker's objects don't explain {} on {host}. Check the system's logs, and \
+                 swarm/worker/tasks.db in Docker's data directory.",
+                format_bytes(other)
+            ));
+        }
+        shortages
+    }
+}
+
 /// Measures the named nodes, or all nodes. Exits with [`UNKNOWN`] if none can be measured.
 pub async fn run(cx: &CommandContext<'_>, args: &DfArgs) -> Result<u8> {
     let session = cx.open(Needs::nodes()).await.default_exit_code(UNKNOWN)?;
@@ -61,6 +98,9 @@ pub async fn run(cx: &CommandContext<'_>, args: &DfArgs) -> Result<u8> {
         print(&table(&rows))?;
         for row in &rows {
             print_findings(&row.host, &row.usage)?;
+            for shortage in row.shortages(cx.thresholds.full_percent.into()) {
+                print_wrapped(&format!("\n{}\n", clean(&shortage)))?;
+            }
         }
     }
     Ok(if rows.iter().any(|row| row.usage.is_ok()) { 0 } else { UNKNOWN })
@@ -99,8 +139,17 @@ pub fn print_findings(host: &str, usage: &Result<DiskUsage, String>) -> Result<(
 }
 
 fn table(rows: &[Row]) -> String {
-    let mut header =
-        vec!["NODE", "IMAGES", "VOLUMES", "WRITABLE LAYERS", "BUILD CACHE", "LOGS", "DISK FREE"];
+    let mut header = vec![
+        "NODE",
+        "IMAGES",
+        "VOLUMES",
+        "WRITABLE LAYERS",
+        "BUILD CACHE",
+        "LOGS",
+        "OTHER",
+        "DISK FREE",
+        "INODES",
+    ];
     if rows.iter().any(|row| row.machine.containerd_disk.is_some()) {
         header.push("CONTAINERD FREE");
     }
@@ -110,7 +159,14 @@ fn table(rows: &[Row]) -> String {
         let sizes = row.usage.as_ref().map_or([None; 5], |usage| usage.sizes().map(|kind| kind.1));
         let mut cells = vec![clean(&row.host).into_owned()];
         cells.extend(sizes.map(size));
+        cells.push(size(row.other_bytes()));
         cells.push(size(row.machine.disk.map(|disk| disk.free)));
+        cells.push(match (row.machine.inodes, row.machine.disk) {
+            (Some(inodes), _) => format!("{}% used", inodes.used_percent()),
+            // Some file systems have no limit.
+            (None, Some(_)) => "-".to_owned(),
+            (None, None) => "?".to_owned(),
+        });
         cells.push(row.machine.containerd_disk.map_or("-".into(), |disk| format_bytes(disk.free)));
         cells.truncate(header.len());
         lines.push(cells);
@@ -132,6 +188,9 @@ fn row_json(row: &Row) -> Value {
         "build_cache_bytes": usage.and_then(DiskUsage::build_cache_size),
         "logs_bytes": usage.and_then(DiskUsage::log_size),
         "logs": logs.map(|logs| Vec::from_iter(logs.iter().map(log_json))),
+        "other_bytes": row.other_bytes(),
+        "inodes_total": row.machine.inodes.map(|inodes| inodes.total),
+        "inodes_free": row.machine.inodes.map(|inodes| inodes.free),
         "disk_free_bytes": row.machine.disk.map(|disk| disk.free),
         "containerd_disk_free_bytes": row.machine.containerd_disk.map(|disk| disk.free),
         "error": row.usage.as_ref().err().or(log_error),
@@ -149,4 +208,44 @@ fn log_json(log: &LogUsage) -> Value {
         "size_bytes": log.size,
         "needs_rotation": log.needs_rotation,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashMap;
+
+    use skep_cluster::hosts::{Disk, Inodes};
+
+    use super::*;
+
+    const GIB: u64 = 1 << 30;
+
+    /// Returns a node with a disk of 100 GiB and 1,000 inodes.
+    fn row(images: u64, used: u64, free_inodes: u64) -> Row {
+        let usage = DiskUsage {
+            images: Some(images * GIB),
+            volumes: Some(0),
+            volume_sizes: HashMap::new(),
+            writable_layers: Some(0),
+            container_sizes: HashMap::new(),
+            build_cache: Some(Vec::new()),
+            logs: Ok(Vec::new()),
+        };
+        let machine = Machine {
+            disk: Some(Disk { total: 100 * GIB, free: (95 - used) * GIB, reserved: 5 * GIB }),
+            inodes: Some(Inodes { total: 1_000, free: free_inodes }),
+            ..Machine::default()
+        };
+        Row { id: "n".into(), host: "node1".into(), usage: Ok(usage), machine }
+    }
+
+    #[test]
+    fn only_a_shortage_that_the_objects_do_not_explain_is_described() {
+        assert_eq!(row(2, 10, 500).other_bytes(), Some(8 * GIB));
+        assert_eq!(row(2, 10, 500).shortages(90).len(), 0);
+        assert_eq!(row(85, 94, 500).shortages(90).len(), 0);
+        assert_eq!(row(2, 94, 500).shortages(90).len(), 1);
+        assert_eq!(row(2, 10, 0).shortages(90).len(), 1);
+        assert_eq!(row_json(&row(2, 10, 0))["inodes_free"], 0);
+    }
 }

@@ -15,6 +15,9 @@ const TICKS_PER_SECOND: f64 = 100.0;
 const BUSY_NODE: &str = "node-6";
 /// The disk of every node, and the part of it that the operating system takes.
 const DISK_BYTES: u64 = 16 * GIB;
+/// The default of ext4, and the average size of a file.
+const BYTES_PER_INODE: u64 = 16 << 10;
+const BYTES_PER_FILE: u64 = 96 << 10;
 const SYSTEM_BYTES: u64 = 5 * GIB;
 /// What makes the leader's disk nearly full in the tour, until its old images are removed.
 const FILLER_BYTES: u64 = 4_700 << 20;
@@ -39,10 +42,13 @@ pub(super) fn report(sim: &Sim, node: &str) -> String {
 
     let mut report = format!(
         "@stat\ncpu {busy} 0 0 {} 0\n@loadavg\n{load:.2} {load:.2} {load:.2}\n@uptime\n{uptime:.0}\n\
-         @meminfo\nMemTotal: {} kB\nMemAvailable: {} kB\n@df\n/dev/vda1 {} - {} 0% /\n@logs\n",
+         @meminfo\nMemTotal: {} kB\nMemAvailable: {} kB\n@inodes\n{} {}\n\
+         @df\n/dev/vda1 {} - {} 0% /\n@logs\n",
         total.saturating_sub(busy),
         memory >> 10,
         memory.saturating_sub(own_memory + tasks.memory).max(memory / 4) >> 10,
+        disk / BYTES_PER_INODE,
+        (disk / BYTES_PER_INODE).saturating_sub((SYSTEM_BYTES + stored) / BYTES_PER_FILE),
         disk >> 10,
         disk.saturating_sub(SYSTEM_BYTES + stored) >> 10,
     );

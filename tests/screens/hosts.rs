@@ -31,7 +31,7 @@ fn report(driver: &mut Driver, name: &str, percent: u64) {
             cpu_time: Some(CpuTime { busy, total }),
             memory: Some(8 << 30),
             available_memory: Some(6 << 30),
-            disk: Some(Disk { total: 100 << 30, free: 40 << 30 }),
+            disk: Some(Disk { total: 100 << 30, free: 40 << 30, reserved: 0 }),
             ..Machine::default()
         };
         let status =

@@ -49,7 +49,7 @@ fn machine(kernel: &str) -> Machine {
         memory: Some(8 << 30),
         available_memory: Some(2 << 30),
         load: Some([0.25, 0.5, 0.75]),
-        disk: Some(Disk { total: 100 << 30, free: 3 << 30 }),
+        disk: Some(Disk { total: 100 << 30, free: 3 << 30, reserved: 0 }),
         ..Machine::default()
     }
 }
@@ -242,7 +242,7 @@ fn versions_page_compares_all_nodes() {
             "the nodes that are low on disk space should still be read"
         );
         for index in 0..3 {
-            let disk = Some(Disk { total: 100 << 30, free: 50 << 30 });
+            let disk = Some(Disk { total: 100 << 30, free: 50 << 30, reserved: 0 });
             seen(&mut driver, id(&c, index), Machine { disk, ..machine("6.1.0") });
         }
         driver.advance_secs(15);

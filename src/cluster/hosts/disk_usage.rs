@@ -7,6 +7,7 @@ use std::{
 
 use skep_base::text::{format_bytes, shell_quote};
 
+use super::Disk;
 use crate::{NodeId, Timestamp};
 
 /// The size at which a log without rotation is reported.
@@ -89,6 +90,11 @@ impl DiskUsage {
             ("build cache", self.build_cache_size()),
             ("container logs", self.log_size()),
         ]
+    }
+
+    /// Returns the used bytes of `disk` that belong to no measured kind.
+    pub fn unexplained(&self, disk: Disk) -> u64 {
+        disk.used().saturating_sub(sum_bytes(self.sizes().into_iter().filter_map(|(_, size)| size)))
     }
 
     /// Returns the large logs that are not rotated.

@@ -76,6 +76,8 @@ pub struct Disk {
     pub total: u64,
     /// Available space in bytes.
     pub free: u64,
+    /// The bytes that hold no data but are not available, such as ext4's reserve for root.
+    pub reserved: u64,
 }
 
 /// The number of files that a file system can hold.
@@ -86,8 +88,13 @@ pub struct Inodes {
 }
 
 impl Disk {
+    /// Returns the size without the reserve. `df` computes the used share from it.
+    pub fn usable(self) -> u64 {
+        self.total.saturating_sub(self.reserved)
+    }
+
     pub fn used(self) -> u64 {
-        self.total.saturating_sub(self.free)
+        self.usable().saturating_sub(self.free)
     }
 
     /// Returns true if writes are likely to fail. The free space may never reach 0, because a
@@ -104,6 +111,12 @@ impl Inodes {
             total: total.parse().ok().filter(|total| *total > 0)?,
             free: free.parse().ok()?,
         })
+    }
+
+    /// Returns the share that is in use in percent, rounded up as by `df -i`.
+    pub fn used_percent(self) -> u64 {
+        let used = u128::from(self.total.saturating_sub(self.free));
+        u64::try_from((used * 100).div_ceil(u128::from(self.total.max(1)))).unwrap_or(100)
     }
 
     pub fn are_used_up(self) -> bool {
@@ -125,7 +138,7 @@ impl Machine {
     /// Returns the share of the fullest disk that is in use, from 0 to 1.
     pub fn disk_share(&self) -> Option<f64> {
         let disk = self.fullest_disk()?;
-        share(disk.used(), disk.total)
+        share(disk.used(), disk.usable())
     }
 
     /// Returns the disks with Docker's and with containerd's root directory.
@@ -133,10 +146,20 @@ impl Machine {
         [self.disk, self.containerd_disk]
     }
 
+    /// Returns the sum of [`Self::disks`].
+    pub fn combined_disk(&self) -> Option<Disk> {
+        let add = |a: Disk, b: Disk| Disk {
+            total: a.total.saturating_add(b.total),
+            free: a.free.saturating_add(b.free),
+            reserved: a.reserved.saturating_add(b.reserved),
+        };
+        self.disks().into_iter().flatten().reduce(add)
+    }
+
     /// Returns the disk with the smallest share of free space.
     pub fn fullest_disk(&self) -> Option<Disk> {
         let free_ppm =
-            |disk: &Disk| u128::from(disk.free) * 1_000_000 / u128::from(disk.total.max(1));
+            |disk: &Disk| u128::from(disk.free) * 1_000_000 / u128::from(disk.usable().max(1));
         self.disks().into_iter().flatten().min_by_key(free_ppm)
     }
 

@@ -49,7 +49,7 @@ fn row(line: &NodeRow) -> Vec<String> {
         line.cpu_share.map_or_else(unknown, |share| format!("{:.0}%", share * 100.0)),
         machine.load.map_or_else(unknown, |load| format!("{:.2}", load[0])),
         free(machine.available_memory, memory),
-        free(machine.fullest_disk().map(|d| d.free), machine.fullest_disk().map(|d| d.total)),
+        free(machine.fullest_disk().map(|d| d.free), machine.fullest_disk().map(|d| d.usable())),
         machine.uptime.map_or_else(unknown, format_age),
     ]
 }
@@ -115,7 +115,7 @@ mod tests {
             memory: Some(25_276_502_016),
             available_memory: Some(8 << 30),
             load: Some([0.5, 0.4, 0.3]),
-            disk: Some(Disk { total: 270_553_174_016, free: 54_264_709_120 }),
+            disk: Some(Disk { total: 270_553_174_016, free: 54_264_709_120, reserved: 0 }),
             uptime: Some(std::time::Duration::from_secs(86_400 * 3)),
             ..Machine::default()
         };

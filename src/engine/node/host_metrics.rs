@@ -111,7 +111,8 @@ pub(super) async fn collect_local(socket: &Path, info: &NodeInfo) -> Result<Stri
             let blocks = |n: u64| u128::from(n) * u128::from(stats.f_frsize) / 1024;
             let total = blocks(stats.f_blocks);
             let free = blocks(stats.f_bavail);
-            let _ = writeln!(output, "@{name}\n{} {total} - {free} 0% /", stats.f_fsid);
+            let used = total.saturating_sub(blocks(stats.f_bfree));
+            let _ = writeln!(output, "@{name}\n{} {total} {used} {free} 0% /", stats.f_fsid);
         }
     }
     Ok(output)
@@ -226,7 +227,10 @@ fn parse_df_line(line: &str) -> Option<(&str, Disk)> {
         let n: u64 = fields.get(percent.checked_sub(before)?)?.parse().ok()?;
         n.checked_mul(1024)
     };
-    Some((*fields.first()?, Disk { total: kilobytes(3)?, free: kilobytes(1)? }))
+    let total = kilobytes(3)?;
+    let free = kilobytes(1)?;
+    let reserved = kilobytes(2).map_or(0, |used| total.saturating_sub(used).saturating_sub(free));
+    Some((*fields.first()?, Disk { total, free, reserved }))
 }
 
 #[cfg(test)]
@@ -248,12 +252,20 @@ mod tests {
         assert_eq!(machine.uptime, Some(Duration::from_millis(86_400_500)));
         assert_eq!((machine.memory, machine.available_memory), (Some(16 << 20), Some(8 << 20)));
         assert_eq!((machine.pressure.cpu, machine.pressure.memory), (Some(1.5), None));
-        assert_eq!(machine.disk, Some(Disk { total: 1_024_000, free: 716_800 }));
+        assert_eq!(machine.disk, Some(Disk { total: 1_024_000, free: 716_800, reserved: 0 }));
         let mut unchanged = Machine { memory: Some(1), ..Machine::default() };
         let before = unchanged.clone();
         let invalid = "@loadavg\nNaN -1 x\n@uptime\n-3 0\n@meminfo\nMemTotal: x kB\n@df\na 9% /";
         assert!(!parse_metrics(invalid, &mut unchanged));
         assert_eq!(unchanged, before, "invalid values should stay unknown, not become 0");
+    }
+
+    #[test]
+    fn used_share_of_a_disk_leaves_out_the_reserved_blocks() {
+        let mut machine = Machine::default();
+        parse_metrics("@df\n/dev/sda1 1000 190 760 20% /\n", &mut machine);
+        assert_eq!(machine.disk_share(), Some(0.2));
+        assert_eq!(machine.disk.map(|disk| (disk.total, disk.used())), Some((1_024_000, 194_560)));
     }
 
     #[test]
@@ -265,7 +277,7 @@ mod tests {
 
     #[test]
     fn containerd_disk_is_reported_only_if_it_is_another_file_system() {
-        let separate = Some(Disk { total: 2_048, free: 1_024 });
+        let separate = Some(Disk { total: 2_048, free: 1_024, reserved: 0 });
         for (line, expected) in
             [("/dev/my disk 1000 301 699 30% /", None), ("/dev/sdb 2 1 1 50% /", separate)]
         {

@@ -185,9 +185,11 @@ fn parse_line(
             let bytes = |blocks| number(blocks)?.checked_mul(number(block_size)?);
             vitals.mounts.push(MountSpace {
                 target: targets.get(index.parse::<usize>().ok()?)?.clone(),
-                disk: bytes(blocks)
-                    .zip(bytes(free_blocks))
-                    .map(|(total, free)| Disk { total, free }),
+                disk: bytes(blocks).zip(bytes(free_blocks)).map(|(total, free)| Disk {
+                    total,
+                    free,
+                    reserved: 0,
+                }),
                 inodes: Inodes::parse(inodes, free_inodes),
             });
         }

@@ -170,8 +170,8 @@ pub fn node_disk_low(cx: &Context<'_>, node: &Node) -> Option<Finding> {
     }
     host.machine.disks().into_iter().zip(DISK_CONTENTS).find_map(|(disk, directory)| {
         let disk =
-            disk.filter(|d| d.free < ENOUGH_FREE_DISK && is_nearly_full(cx, d.free, d.total))?;
-        let amount = format!("{} of {} free", format_bytes(disk.free), format_bytes(disk.total));
+            disk.filter(|d| d.free < ENOUGH_FREE_DISK && is_nearly_full(cx, d.free, d.usable()))?;
+        let amount = format!("{} of {} free", format_bytes(disk.free), format_bytes(disk.usable()));
         let finding =
             Finding::warning(predicate(format!("is low on disk space ({amount})")), Onset::Unknown)
                 .explanation(format!(

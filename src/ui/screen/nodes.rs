@@ -296,7 +296,9 @@ pub const COLUMNS: &[Column<Node>] = &[
         drop_priority: 5,
         align_right: true,
         cell: |n, c| {
-            machine(n, c, |m| m.fullest_disk().map(|disk| free_bytes_cell(disk.free, disk.total)))
+            machine(n, c, |m| {
+                m.fullest_disk().map(|disk| free_bytes_cell(disk.free, disk.usable()))
+            })
         },
         key: |n, c| {
             let disk =

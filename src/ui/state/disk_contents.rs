@@ -80,11 +80,7 @@ pub(crate) struct DiskContents<'m> {
 /// Returns the sum of the disks that hold Docker's data on `node`.
 pub(crate) fn disk_of(node: &NodeId, model: &Model) -> Option<Disk> {
     let host = model.store().usage().host(node).filter(|host| host.is_current(model.now))?;
-    let add = |a: Disk, b: Disk| Disk {
-        total: a.total.saturating_add(b.total),
-        free: a.free.saturating_add(b.free),
-    };
-    host.machine.disks().into_iter().flatten().reduce(add)
+    host.machine.combined_disk()
 }
 
 impl<'m> DiskContents<'m> {
@@ -107,8 +103,7 @@ impl<'m> DiskContents<'m> {
 
     /// Returns the used bytes that belong to no measured kind.
     pub fn rest(&self) -> Option<u64> {
-        let measured = sum_bytes(DiskKind::ALL.into_iter().filter_map(|kind| self.size(kind)));
-        Some(disk_of(self.node, self.model)?.used().saturating_sub(measured))
+        Some(self.usage.unexplained(disk_of(self.node, self.model)?))
     }
 
     /// Returns the bytes of `kind` that can be freed, and a remark on them.

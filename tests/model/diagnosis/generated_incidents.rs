@@ -316,7 +316,7 @@ impl Incident {
             sockets: Some(SocketTable { servers: connections.collect(), ..Default::default() }),
             mounts: vec![MountSpace {
                 target: "/data".into(),
-                disk: Some(Disk { total: 1 << 30, free }),
+                disk: Some(Disk { total: 1 << 30, free, reserved: 0 }),
                 inodes: None,
             }],
             processes: self

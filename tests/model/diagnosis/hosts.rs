@@ -20,7 +20,7 @@ use crate::{
 const MINUTE: Duration = Duration::from_secs(60);
 
 pub fn machine(free_mib: u64) -> Arc<Machine> {
-    let disk = Some(Disk { total: 500 << 30, free: free_mib << 20 });
+    let disk = Some(Disk { total: 500 << 30, free: free_mib << 20, reserved: 0 });
     let memory = Some(8 << 30);
     let available_memory = Some(4 << 30);
     Arc::new(Machine { disk, memory, available_memory, ..Machine::default() })

@@ -432,7 +432,7 @@ fn throttling_explains_a_hang_but_no_immediate_error() {
 fn limit_is_a_cause_only_once_it_is_reached() {
     for (used, expected) in [(100, Some(WEB)), (80, None)] {
         let usage = Some(LimitUsage { used, limit: 100 });
-        let disk = Some(Disk { total: 100 << 20, free: (100 - used) << 20 });
+        let disk = Some(Disk { total: 100 << 20, free: (100 - used) << 20, reserved: 0 });
         for vitals in [
             Vitals { processes: usage, ..Default::default() },
             Vitals { open_files: usage, ..Default::default() },

@@ -66,7 +66,7 @@ pub fn samples_for(rule: RuleId, store: &Store) -> Vec<(Delta, Timestamp)> {
             ..Machine::default()
         }),
         RuleId::NodeDiskLow => host(Machine {
-            disk: Some(Disk { total: 50 << 30, free: 1 << 30 }),
+            disk: Some(Disk { total: 50 << 30, free: 1 << 30, reserved: 0 }),
             ..Machine::default()
         }),
         RuleId::NodeDiskFilling => {
@@ -178,7 +178,7 @@ fn brief_or_interrupted_throttling_is_not_reported() {
 fn large_disk_with_plenty_of_space_is_not_reported() {
     let c = limited();
     let mut store = c.store();
-    let disk = Some(Disk { total: 4 << 40, free: 200 << 30 });
+    let disk = Some(Disk { total: 4 << 40, free: 200 << 30, reserved: 0 });
     let machine = Arc::new(Machine { disk, memory: Some(8 << 30), ..Machine::default() });
     store.apply(Delta::Machine(c.nodes[0].id.clone(), machine), NOW);
     assert!(

@@ -112,9 +112,9 @@ impl PageBuilder<'_> {
             .map(|(name, share)| format!("{name} {}", percent(share)));
         self.field("pressure", value.join(", "));
         let disk = machine.disk;
-        self.usage_bar("disk used", disk.map(|d| d.free), disk.map(|d| d.total));
+        self.usage_bar("disk used", disk.map(|d| d.free), disk.map(|d| d.usable()));
         if let Some(disk) = machine.containerd_disk {
-            self.usage_bar("containerd disk", Some(disk.free), Some(disk.total));
+            self.usage_bar("containerd disk", Some(disk.free), Some(disk.usable()));
         }
         if let Some(reason) = &machine.read_error {
             self.styled_field("unavailable", reason, Slot::Dim);

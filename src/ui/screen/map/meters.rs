@@ -57,7 +57,7 @@ impl Reading {
         };
         let host = model.store().usage().host(&node.id).filter(|host| host.is_current(model.now));
         let disk = host.and_then(|host| host.machine.fullest_disk()).filter(|disk| disk.total > 0);
-        let amounts = disk.map(|d| (d.total.saturating_sub(d.free) as f64, d.total as f64));
+        let amounts = disk.map(|d| (d.used() as f64, d.usable() as f64));
         let disk =
             Self { labels: ["disk", "dsk", "d"], unit: Metric::Memory, amounts, is_partial: false };
         [

@@ -189,8 +189,8 @@ fn bar(
     contents: Option<&DiskContents<'_>>,
     width: usize,
 ) -> Line<'static> {
-    let share = |bytes: u64| bytes as f64 / disk.total.max(1) as f64;
-    let label = format!("{} used  ", format_bytes_ratio(disk.used(), disk.total));
+    let share = |bytes: u64| bytes as f64 / disk.usable().max(1) as f64;
+    let label = format!("{} used  ", format_bytes_ratio(disk.used(), disk.usable()));
     let cells = width.saturating_sub(label.len()).min(MAX_BAR_WIDTH);
     let mut spans =
         vec![Span::styled(label, cluster.style(meter::percent_color(share(disk.used()))))];
