@@ -57,7 +57,9 @@ pub async fn run(cx: &CommandContext<'_>, args: &CheckArgs) -> Result<u8> {
         SiteRequests::Always => Depth::Sites(skep_triage::evidence::Scope::default().since),
         SiteRequests::Interactive | SiteRequests::Never => Depth::Light,
     };
-    let result = read_swarms(&cx.clusters, &thresholds, &cx.history, &|_, _| depth.clone()).await;
+    let choose_depth = |_: &_, _| depth.clone();
+    let result =
+        read_swarms(&cx.clusters, &thresholds, &cx.history, &cx.configured, &choose_depth).await;
     print_notices(&result.notices);
     let mut snapshots = result.results;
     for snapshot in snapshots.iter_mut().flatten().filter(|_| !only.is_empty()) {

@@ -12,7 +12,7 @@ use skep_engine::connect::{
     configured_clusters, unopened_clusters,
 };
 use skep_session::{
-    Budget, Needs, TagSource,
+    Budget, ConfiguredClusters, Needs, TagSource,
     access::{OpenShells, ShellStarter},
     direct::DirectSession,
     missing_lists,
@@ -44,6 +44,7 @@ pub struct CommandContext<'f> {
     pub notices: Vec<String>,
     /// The configured clusters that the UI can open later.
     pub unopened: Vec<UnopenedCluster>,
+    pub configured: ConfiguredClusters,
     pub history: History,
     pub thresholds: Thresholds,
     pub budget: Budget,
@@ -90,8 +91,12 @@ impl<'f> CommandContext<'f> {
             cluster.fail_on = file.fail_on;
             cluster.timeline = history(file, demo.as_ref(), cluster.read_only).timeline;
         }
-        if cli.may_write() && demo.is_none() {
-            let configured = configured_clusters(file, &docker);
+        let mut configured = ConfiguredClusters::default();
+        if demo.is_none() {
+            let clusters = configured_clusters(file, &docker).into();
+            configured = ConfiguredClusters { clusters, dir: state_dir() };
+        }
+        if cli.may_write() {
             for cluster in &mut choice.clusters {
                 resolver.guard_writes(cluster, &configured).await?;
             }
@@ -103,6 +108,7 @@ impl<'f> CommandContext<'f> {
             clusters: choice.clusters,
             notices: choice.notices,
             unopened,
+            configured,
             history: history(file, demo.as_ref(), are_all_read_only),
             thresholds: file.triage.thresholds(),
             budget,
@@ -132,6 +138,7 @@ impl<'f> CommandContext<'f> {
     pub async fn open(&self, needs: Needs) -> Result<DirectSession> {
         let cluster = self.cluster()?;
         let mut session = DirectSession::open(cluster, needs).await?;
+        self.configured.remember(session.manager().endpoint(), &session.store().info().id).await;
         add_stays(session.store_mut(), cluster).await;
         Ok(session)
     }
@@ -163,7 +170,9 @@ impl<'f> CommandContext<'f> {
 
     /// Takes a snapshot of every selected Swarm, with the evidence that `depth` chooses.
     pub async fn snapshots(&self, depth: &dyn Fn(&Store, Timestamp) -> Depth) -> Snapshots {
-        let read = read_swarms(&self.clusters, &self.thresholds, &self.history, depth).await;
+        let read =
+            read_swarms(&self.clusters, &self.thresholds, &self.history, &self.configured, depth)
+                .await;
         print_notices(&read.notices);
         read
     }

@@ -78,6 +78,8 @@ pub async fn run(cx: &CommandContext<'_>, args: &MonitorArgs) -> Result<u8> {
 /// Returns the settings of a session that only watches one Swarm.
 pub(super) fn read_only_session(cx: &CommandContext<'_>, cluster: &ClusterTarget) -> SessionConfig {
     SessionConfig {
+        configured: cx.configured.clone(),
+        uncompared: Vec::new(),
         tag_source: Default::default(),
         credentials: CredentialStore::default(),
         managers: cluster.endpoints.iter().cloned().map(Connector::new).collect(),

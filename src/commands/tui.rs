@@ -30,7 +30,7 @@ use crate::{
     shared::{
         error::{FAILED, USAGE, WithExitCode},
         output::print_notices,
-        target::protection_notice,
+        target::{possible_aliases, protection_notice},
         user::whoami,
     },
 };
@@ -132,7 +132,10 @@ pub(super) async fn run(
     settings: UiSettings<'_>,
 ) -> Result<u8> {
     let clusters = std::mem::take(&mut cx.clusters);
-    let unopened = std::mem::take(&mut cx.unopened);
+    let mut unopened = std::mem::take(&mut cx.unopened);
+    for cluster in unopened.iter_mut().filter_map(|entry| entry.target.as_mut().ok()) {
+        cluster.uncompared = possible_aliases(cluster, &cx.configured).await;
+    }
     let file = cx.file;
     let demo = cx.demo.as_ref();
     let UiSettings {
@@ -180,6 +183,8 @@ pub(super) async fn run(
             nodes: cluster.nodes.clone(),
             credentials: cx.credentials(),
             tag_source: cx.tag_source(),
+            configured: cx.configured.clone(),
+            uncompared: cluster.uncompared,
         };
         let open = OpenCluster {
             endpoint: cluster.endpoints[0].to_string(),

@@ -19,6 +19,10 @@ pub struct Membership {
 }
 
 impl Membership {
+    pub fn swarm_id(&self) -> Option<&str> {
+        self.swarm.as_deref()
+    }
+
     pub fn is_same_swarm(&self, other: &Self) -> bool {
         match (&self.swarm, &other.swarm) {
             (Some(own), Some(other)) => own == other,

@@ -128,7 +128,9 @@ impl Monitor {
                     (self.log)(format!("{from} is the same Swarm as {into}. Remove one of them."));
                 }
             }
-            SessionEvent::Opened { .. } | SessionEvent::Probed { .. } => {}
+            SessionEvent::Opened { .. }
+            | SessionEvent::Probed { .. }
+            | SessionEvent::Protected { .. } => {}
         }
     }
 

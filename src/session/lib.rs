@@ -52,6 +52,7 @@ mod stacks;
 pub mod terminal;
 
 pub use actor::SessionConfig;
+pub use connection::configured::ConfiguredClusters;
 pub use connection::{
     identify::{Identification, identify},
     leaderless::leaderless,

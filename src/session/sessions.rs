@@ -190,6 +190,7 @@ impl Sessions {
                 SessionEvent::Merged { from, .. } => drop(reported.insert(*from)),
                 SessionEvent::Cluster(..)
                 | SessionEvent::Opened { .. }
+                | SessionEvent::Protected { .. }
                 | SessionEvent::Probed { .. } => {}
             }
             self.backlog.push(event);
@@ -299,6 +300,8 @@ mod tests {
         SessionConfig {
             credentials: Default::default(),
             tag_source: Default::default(),
+            configured: Default::default(),
+            uncompared: Vec::new(),
             managers: endpoints.iter().map(connector).collect(),
             allow_multiple_swarms: false,
             grant: None,

@@ -71,6 +71,8 @@ async fn merging_a_read_only_endpoint_blocks_writes() {
     let config = |index, demo: &Demo, read_only| SessionConfig {
         credentials: Default::default(),
         tag_source: Default::default(),
+        configured: Default::default(),
+        uncompared: Vec::new(),
         managers: vec![Connector::new(Endpoint::Unix(demo.socket().to_owned()))],
         shell: None,
         allow_multiple_swarms: false,
@@ -404,6 +406,8 @@ async fn manual_retry_skips_the_backoff() {
     let config = SessionConfig {
         credentials: Default::default(),
         tag_source: Default::default(),
+        configured: Default::default(),
+        uncompared: Vec::new(),
         managers: vec![Connector::new(Endpoint::Unix(dir.path().join("none.sock")))],
         shell: None,
         allow_multiple_swarms: false,

@@ -1,5 +1,7 @@
 //! A write goes to the cluster that was meant, and with that cluster's protections.
 
+use std::path::Path;
+
 use skep::demo::Demo;
 
 use crate::{
@@ -129,4 +131,65 @@ async fn variable_for_another_swarm_stops_a_change_and_joins_a_check() {
     let (code, _, err) = skep_with_variable(&host(&staging), &clusters, line).await;
     assert_eq!(code, 0, "{err}");
     assert!(has_written(&prod) && !has_written(&staging));
+}
+
+/// Runs skep with its state in `state`, and returns its exit code.
+async fn skep_with_state(state: &Path, arguments: &[&str]) -> i32 {
+    let mut command = skep_command();
+    command.env("XDG_STATE_HOME", state).args(arguments);
+    output(command).await.0
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn read_only_holds_while_the_configured_address_is_down() {
+    let (demo, dir) = serve("calm", &[]);
+    let (other, _other_dir) = serve_seed(8, "calm", &[]);
+    let address = alias(&demo);
+    let socket = Path::new(address.trim_start_matches("unix://"));
+    let scale = async |setting: &str| {
+        let arguments = arguments(&demo, &address, setting);
+        let line = "service scale shop_web=+1 --yes --detach";
+        skep_with_state(dir.path(), &with(&arguments, line)).await
+    };
+    let use_once_and_stop = async || {
+        let arguments = arguments(&demo, &address, "read_only");
+        let list = with(&arguments[..2], "service ls");
+        assert_eq!(skep_with_state(dir.path(), &list).await, 0);
+        std::fs::remove_file(socket).unwrap();
+    };
+
+    use_once_and_stop().await;
+    assert_eq!(scale("read_only").await, 4);
+    assert!(!has_written(&demo));
+    assert_eq!(scale("production").await, 0, "the settings should come from the current config");
+
+    std::fs::hard_link(other.socket(), socket).unwrap();
+    use_once_and_stop().await;
+    assert_eq!(scale("read_only").await, 0, "the address should stand for the other Swarm now");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn context_that_is_opened_later_gets_the_protections_of_its_swarm() {
+    let (own, _own_dir) = serve("calm", &[]);
+    let (prod, dir) = serve_seed(8, "calm", &[]);
+    let meta = dir.path().join("docker/contexts/meta/second");
+    std::fs::create_dir_all(&meta).unwrap();
+    let endpoints = serde_json::json!({ "docker": { "Host": alias(&prod) } });
+    let context = serde_json::json!({ "Name": "second", "Endpoints": endpoints });
+    std::fs::write(meta.join("meta.json"), context.to_string()).unwrap();
+    let env = [("DOCKER_CONFIG".to_owned(), dir.path().join("docker").display().to_string())];
+
+    for (setting, badge) in [("read_only", " RO "), ("production", "PROD")] {
+        let arguments = arguments(&own, &host(&prod), setting);
+        tokio::task::block_in_place(|| {
+            let mut tui = Tui::start_with_env(120, 30, &with(&arguments, ""), &env);
+            tui.wait_for_text(LONG_TIMEOUT, "● live");
+            assert!(!tui.screen().contains(badge), "{}", tui.screen());
+            tui.keys(":ctx\r");
+            tui.wait_for_line(LONG_TIMEOUT, &["second", "manager mgr-"]);
+            tui.keys("G\r");
+            tui.wait_for_line(LONG_TIMEOUT, &["second", "● live", badge]);
+            tui.quit();
+        });
+    }
 }

@@ -162,6 +162,8 @@ fn a_program_that_aborts() {
         let config = SessionConfig {
             credentials: Default::default(),
             tag_source: Default::default(),
+            configured: Default::default(),
+            uncompared: Vec::new(),
             budget: Budget::default(),
             nodes: NodeSettings::default(),
             managers: vec![Connector::new(Endpoint::Unix(demo.socket().to_owned()))],

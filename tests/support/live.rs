@@ -98,6 +98,8 @@ impl HeadlessUi {
             sessions.push(SessionConfig {
                 credentials: Default::default(),
                 tag_source: Default::default(),
+                configured: Default::default(),
+                uncompared: Vec::new(),
                 budget,
                 nodes: NodeSettings {
                     prometheus: prometheus.map(Into::into),

@@ -276,6 +276,8 @@ impl HeadlessSession {
         let config = SessionConfig {
             credentials: Default::default(),
             tag_source: Default::default(),
+            configured: Default::default(),
+            uncompared: Vec::new(),
             budget: Budget::default(),
             nodes: NodeSettings::default(),
             managers: vec![connector(lab, node)],

@@ -12,8 +12,8 @@ use skep_engine::{
     connect::{ClusterTarget, Connector},
 };
 use skep_session::{
-    Event, ManagerError, NoUsableManager, OwnRequests, Selected, StateLoader, SwarmScope,
-    add_peer_lists, leaderless, observer::Observer, select_managers,
+    ConfiguredClusters, Event, ManagerError, NoUsableManager, OwnRequests, Selected, StateLoader,
+    SwarmScope, add_peer_lists, leaderless, observer::Observer, select_managers,
 };
 use skep_state::History;
 use skep_triage::{Thresholds, evidence::Depth};
@@ -65,9 +65,12 @@ pub async fn read_swarms(
     clusters: &[ClusterTarget],
     thresholds: &Thresholds,
     history: &History,
+    configured: &ConfiguredClusters,
     depth: &dyn Fn(&Store, Timestamp) -> Depth,
 ) -> Snapshots {
-    let reads = clusters.iter().map(|cluster| read_cluster(cluster, thresholds, history, depth));
+    let reads = clusters
+        .iter()
+        .map(|cluster| read_cluster(cluster, thresholds, history, configured, depth));
     let mut combined = Snapshots::default();
     for snapshots in futures_util::future::join_all(reads).await {
         combined.results.extend(snapshots.results);
@@ -125,6 +128,7 @@ async fn read_cluster(
     cluster: &ClusterTarget,
     thresholds: &Thresholds,
     history: &History,
+    configured: &ConfiguredClusters,
     depth: &dyn Fn(&Store, Timestamp) -> Depth,
 ) -> Snapshots {
     let started_at = Instant::now();
@@ -158,6 +162,7 @@ async fn read_cluster(
             add_peer_lists(&mut store, &manager.engine, at).await;
         }
         let endpoint = manager.engine.endpoint().clone();
+        configured.remember(&endpoint, &manager.probe.info.id).await;
         let skew = manager.probe.skew;
         let mut observer =
             Observer::with_store(store, endpoint.to_string(), thresholds.clone(), at, skew);

@@ -9,7 +9,7 @@ use skep_engine::connect::{
     ClusterSelection, ClusterTarget, Connector, Endpoint, EnvironmentChoice,
     prompts::{prompt, prompt_for_manager},
 };
-use skep_session::{Identification, identify};
+use skep_session::{ConfiguredClusters, Identification, identify};
 
 use super::{
     error::{USAGE, WithExitCode},
@@ -110,21 +110,17 @@ impl TargetResolver {
     pub async fn guard_writes(
         &mut self,
         cluster: &mut ClusterTarget,
-        configured: &[ClusterTarget],
+        configured: &ConfiguredClusters,
     ) -> Result<()> {
-        let is_configured = configured.iter().any(|other| other.shared_endpoint(cluster).is_some());
         let has_several_hosts = cluster.may_span_clusters && cluster.endpoints.len() > 1;
-        let mut stricter = Vec::new();
-        if !is_configured || has_several_hosts {
-            stricter.extend(configured.iter().filter(|other| other.is_stricter_than(cluster)));
-        }
+        let stricter = possible_aliases(cluster, configured).await;
         let must_be_one_swarm = has_several_hosts && self.coverage == Coverage::OneCluster;
         if cluster.read_only || stricter.is_empty() && !must_be_one_swarm {
             return Ok(());
         }
 
         let mut others = Self::new(self.coverage);
-        let identify_others = others.identify_configured(stricter.iter().copied());
+        let identify_others = others.identify_configured(stricter.iter());
         let (selected, found) = join(self.identify_selected(cluster), identify_others).await;
         if must_be_one_swarm && let Some([first, second]) = selected.different_swarms() {
             let error = anyhow!(
@@ -135,10 +131,16 @@ impl TargetResolver {
             return Err(error).exit_code(USAGE);
         }
 
-        for (other, found) in stricter.into_iter().zip(&found) {
-            if found.shared_with(&selected).next().is_some() {
+        if selected.members.is_empty() {
+            cluster.uncompared.clone_from(&stricter);
+        }
+        for (other, found) in stricter.iter().zip(&found) {
+            let id = configured.current_id(other, found).await;
+            let has_same_id = selected.swarm_ids().any(|(_, own)| Some(own) == id.as_deref());
+            if has_same_id || found.shared_with(&selected).next().is_some() {
                 cluster.adopt_protection(other);
             } else if found.members.is_empty()
+                && id.is_none()
                 && let Some(error) = &found.error
             {
                 let name = describe(other);
@@ -179,6 +181,31 @@ impl TargetResolver {
         self.connections.extend(connectors.iter().cloned());
         connectors
     }
+}
+
+/// Returns the configured clusters that are stricter than `cluster`, and may be the same Swarm.
+pub async fn possible_aliases(
+    cluster: &ClusterTarget,
+    configured: &ConfiguredClusters,
+) -> Vec<ClusterTarget> {
+    let has_several_hosts = cluster.may_span_clusters && cluster.endpoints.len() > 1;
+    let own_entry =
+        configured.clusters.iter().find(|other| other.shared_endpoint(cluster).is_some());
+
+    let mut aliases = Vec::new();
+    for other in configured.clusters.iter().filter(|other| other.is_stricter_than(cluster)) {
+        // Two entries of the config file are different Swarms, unless their IDs suggest otherwise.
+        if let Some(own_entry) = own_entry
+            && !has_several_hosts
+        {
+            let Some(other_id) = configured.last_id(other).await else { continue };
+            if configured.last_id(own_entry).await.is_some_and(|own_id| own_id != other_id) {
+                continue;
+            }
+        }
+        aliases.push(other.clone());
+    }
+    aliases
 }
 
 /// Returns `cluster`, with only `endpoints` if its others may lead to another Swarm.

@@ -24,6 +24,9 @@ pub struct ClusterTarget {
     pub production: bool,
     /// The name of another configured cluster whose protections this one has taken over.
     pub protected_as: Option<String>,
+    /// The configured clusters with stricter protections that may be this Swarm. A session compares
+    /// them once it has connected.
+    pub uncompared: Vec<ClusterTarget>,
     /// The color of the cluster's badge.
     pub color: Option<String>,
     /// Node access settings.
@@ -308,6 +311,7 @@ fn add_configured_cluster(
         fail_on: None,
         production: cluster.production,
         protected_as: None,
+        uncompared: Vec::new(),
         color: cluster.color.clone(),
         nodes: NodeSettings {
             config: cluster.nodes.clone(),

@@ -36,6 +36,9 @@ impl Actor {
                 self.split_endpoint = None;
             }
 
+            let manager = &winner.manager;
+            self.recognize_swarm(manager.engine.endpoint(), &manager.probe.info.id).await;
+
             // If another session already watches this Swarm, that one takes over the managers.
             let id = winner.manager.probe.info.id.to_string();
             let cluster_no = self.out.cluster_no();

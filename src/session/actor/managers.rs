@@ -1,12 +1,17 @@
 //! Chooses among the managers, and hands those of other Swarms to their own sessions.
 
+use futures_util::future::join_all;
 use skep_cluster::grant::ClusterNo;
-use skep_engine::{Engine, EngineError, Probe};
+use skep_engine::{
+    Engine, EngineError, Probe,
+    connect::{Connector, Endpoint},
+};
 use tokio::sync::mpsc;
 
 use crate::{
     actor::{Actor, ConnectionEnd, RaceError, short_id},
     connection::{
+        identify::identify,
         race::{Race, RaceOutcome, Winner},
         selector::{Manager, Rating},
         swarm_claims::Join,
@@ -207,10 +212,39 @@ impl Actor {
     pub(super) async fn add_managers(&mut self, join: Join) {
         self.managers.join(join.managers);
         if join.read_only {
-            self.config.grant = None;
-            self.config.shell = None;
-            self.forward_tasks.abort_all();
+            self.drop_grants();
         }
         self.report_managers().await;
+    }
+
+    fn drop_grants(&mut self) {
+        self.config.grant = None;
+        self.config.shell = None;
+        self.forward_tasks.abort_all();
+    }
+
+    /// Records that `endpoint` leads to `swarm`, and takes over the protections of the configured
+    /// clusters that are the same Swarm.
+    pub(super) async fn recognize_swarm(&mut self, endpoint: &Endpoint, swarm: &str) {
+        if swarm.is_empty() {
+            return;
+        }
+        let configured = self.config.configured.clone();
+        configured.remember(endpoint, swarm).await;
+
+        let others = std::mem::take(&mut self.config.uncompared);
+        let ids = join_all(others.iter().map(async |other| {
+            let connectors = Vec::from_iter(other.endpoints.iter().cloned().map(Connector::new));
+            configured.current_id(other, &identify(&connectors).await).await
+        }));
+        for (other, id) in others.iter().zip(ids.await) {
+            if id.as_deref() != Some(swarm) {
+                continue;
+            }
+            if other.read_only {
+                self.drop_grants();
+            }
+            self.out.report_protected(other).await;
+        }
     }
 }

@@ -96,6 +96,9 @@ pub struct SessionConfig {
     /// The user's registry credentials.
     pub credentials: CredentialStore,
     pub tag_source: super::TagSource,
+    pub configured: crate::ConfiguredClusters,
+    /// The configured clusters whose protections apply if they turn out to be this Swarm.
+    pub uncompared: Vec<skep_engine::connect::ClusterTarget>,
 }
 
 pub(super) struct Actor {

@@ -20,6 +20,11 @@ pub struct Identification {
 }
 
 impl Identification {
+    /// Returns the endpoints that have named their Swarm, each with its ID.
+    pub fn swarm_ids(&self) -> impl Iterator<Item = (&skep_engine::connect::Endpoint, &str)> {
+        self.members.iter().filter_map(|(own, member)| Some((own.endpoint(), member.swarm_id()?)))
+    }
+
     /// Returns the endpoints that lead to a Swarm of `other`.
     pub fn shared_with<'s>(&'s self, other: &'s Self) -> impl Iterator<Item = &'s Connector> {
         let is_shared = |own: &Membership| other.members.iter().any(|(_, m)| m.is_same_swarm(own));

@@ -1,5 +1,6 @@
 //! Manages the connection to a Swarm: manager selection, failover, and loading it once.
 
+pub(crate) mod configured;
 pub(crate) mod failover;
 pub(crate) mod fetch;
 pub(crate) mod identify;

@@ -366,6 +366,8 @@ pub enum SessionEvent {
         /// Whether the removed cluster was read-only, which makes the remaining one read-only too.
         read_only: bool,
     },
+    /// The cluster is the Swarm that the config file protects under the name `name`.
+    Protected { cluster_no: ClusterNo, name: String, read_only: bool, production: bool },
 }
 
 /// The reachability of a manager.

@@ -52,4 +52,15 @@ impl EventSender {
         let _ =
             self.sender.send(SessionEvent::Merged { from: self.cluster_no, into, read_only }).await;
     }
+
+    /// Reports that the cluster is the same Swarm as `configured`.
+    pub async fn report_protected(&self, configured: &skep_engine::connect::ClusterTarget) {
+        let event = SessionEvent::Protected {
+            cluster_no: self.cluster_no,
+            name: configured.name.clone().unwrap_or_default(),
+            read_only: configured.read_only,
+            production: configured.production,
+        };
+        let _ = self.sender.send(event).await;
+    }
 }

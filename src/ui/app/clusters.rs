@@ -116,6 +116,23 @@ impl App {
         self.dirty = true;
     }
 
+    /// Applies the protections of the configured cluster `name`, which is the same Swarm as `no`.
+    pub(crate) fn protect(&mut self, no: ClusterNo, name: &str, read_only: bool, production: bool) {
+        let Some(cluster) = self.clusters.get_mut(no.0) else { return };
+        if read_only {
+            cluster.settings.drop_grants();
+        }
+        if production {
+            cluster.settings.mark_as_production();
+        }
+
+        let mark = if read_only { "read-only" } else { "production" };
+        let message = format!("the config file marks this cluster ({name}) as {mark}");
+        cluster.model.observer.record_note(cluster.now(), message, EntryLevel::Note);
+        self.sync_cluster_list();
+        self.dirty = true;
+    }
+
     /// Merges `source` into `target` after both turn out to be the same Swarm.
     pub(crate) fn merge(&mut self, source: ClusterNo, target: ClusterNo, read_only: bool) {
         let count = self.clusters.len();
@@ -126,9 +143,7 @@ impl App {
         self.clusters[source.0].is_open = false;
         let mut other = self.clusters[source.0].settings.clone();
         if read_only {
-            other.grant = None;
-            other.shell = None;
-            other.cleanup = None;
+            other.drop_grants();
         }
         // Manually opening a second endpoint of an open cluster must not rename it.
         let available = &self.clusters[target.0].others.available_clusters;

@@ -267,6 +267,9 @@ impl App {
                     }
                 });
             }
+            SessionEvent::Protected { cluster_no, name, read_only, production } => {
+                self.protect(cluster_no, &name, read_only, production);
+            }
             SessionEvent::Merged { from, into, read_only } => self.merge(from, into, read_only),
         }
     }

@@ -77,6 +77,21 @@ impl Settings {
         });
     }
 
+    /// Makes the cluster read-only.
+    pub(crate) fn drop_grants(&mut self) {
+        self.grant = None;
+        self.shell = None;
+        self.cleanup = None;
+    }
+
+    /// Makes every plan require typed confirmation.
+    pub(crate) fn mark_as_production(&mut self) {
+        self.production = true;
+        self.grant = self.grant.take().map(WriteGrant::typed_confirmation);
+        self.shell = self.shell.take().map(ShellGrant::typed_confirmation);
+        self.cleanup = self.cleanup.take().map(CleanupGrant::typed_confirmation);
+    }
+
     /// Returns the base directories for resolving paths that the user types.
     pub(crate) fn base_dirs(&self) -> BaseDirs<'_> {
         BaseDirs { working_dir: &self.working_dir, home: self.home.as_deref() }
