@@ -4,7 +4,7 @@ use std::{io, path::PathBuf};
 
 use serde_json::{Value, json};
 use skep_base::text::{sanitize_json, shell_quote};
-use skep_cluster::AuditResult;
+use skep_cluster::{AuditResult, spec::HiddenValues};
 use skep_state::{DISK, append_lines};
 
 use super::plan::{
@@ -42,11 +42,18 @@ pub struct AuditRecord {
     pub command: String,
     /// Further fields, such as those that identify the target.
     pub fields: Vec<(&'static str, Value)>,
+    /// The values that the command and the engine's response must not repeat.
+    pub hidden: HiddenValues,
 }
 
 impl AuditRecord {
     pub fn new(action: &str, command: String) -> Self {
-        Self { action: action.to_owned(), command, fields: Vec::new() }
+        Self {
+            action: action.to_owned(),
+            command,
+            fields: Vec::new(),
+            hidden: HiddenValues::default(),
+        }
     }
 
     /// Adds a field.
@@ -60,7 +67,8 @@ impl AuditRecord {
 impl From<&Step> for AuditRecord {
     fn from(step: &Step) -> Self {
         let kind = step.target.kind();
-        let record = Self::new(step.change.audit_name(), step.stored_command())
+        let record = Self::new(step.change.audit_name(), step.stored_command());
+        let record = Self { hidden: step.hidden_values(), ..record }
             .with("version", step.version)
             .with("diff", json!(step.audit_diff()))
             .with(kind, step.name.as_str());
@@ -79,7 +87,8 @@ impl From<&Step> for AuditRecord {
 /// The input and output of a shell are never recorded.
 impl From<&ShellPlan> for AuditRecord {
     fn from(shell: &ShellPlan) -> Self {
-        let record = Self::new("shell", shell.display_command())
+        let record = Self::new("shell", shell.display_command());
+        let record = Self { hidden: shell.hidden.clone(), ..record }
             .with("task", shell.name.as_str())
             .with("task_id", shell.task.as_str())
             .with("service_id", shell.service.as_str())
@@ -216,24 +225,30 @@ impl Audit {
         end: Option<&ShellRecord>,
     ) -> io::Result<()> {
         let result = end.map_or(AuditResult::Sent, |end| end.result);
-        let mut line = self.line(cluster, record.into().with("began", started_at), result);
+        let record = record.into().with("began", started_at);
+        let hidden = record.hidden.clone();
+        let mut line = self.line(cluster, record, result);
         if let Some(end) = end {
             line["ended"] = line["at"].clone();
             line["exit"] = end.exit.into();
-            line["detail"] = end.detail.as_str().into();
+            line["detail"] = String::from(hidden.hide(&end.detail)).into();
         }
         self.append(&line)
     }
 
     /// Builds a line. Every line of the log starts here.
-    fn line(&self, cluster: &str, record: AuditRecord, result: AuditResult) -> Value {
+    fn line(&self, cluster: &str, mut record: AuditRecord, result: AuditResult) -> Value {
+        // The other fields are names and IDs, and a diff that was built from hidden specs.
+        for (_, detail) in record.fields.iter_mut().filter(|(key, _)| *key == "detail") {
+            record.hidden.hide_in_json(detail);
+        }
         let common = [
             ("format", FORMAT.into()),
             ("at", jiff::Timestamp::now().to_string().into()),
             ("who", self.user.as_str().into()),
             ("cluster", cluster.into()),
             ("action", record.action.into()),
-            ("command", record.command.into()),
+            ("command", String::from(record.hidden.hide(&record.command)).into()),
         ];
         common
             .into_iter()

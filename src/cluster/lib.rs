@@ -86,7 +86,10 @@ pub use quorum::{
 };
 pub use registry::{Manifest, PullFailure, RegistryError, TagError, TagList};
 pub use relations::{Publisher, Relations};
-pub use secret_detection::{SECRET_PLACEHOLDER, SpecSecrets, is_harmless_variable, looks_secret};
+pub use secret_detection::{
+    COMMAND_FIELDS, SECRET_PLACEHOLDER, SpecSecrets, SpecSettings, hide_arguments,
+    is_harmless_variable, looks_secret, mask_mount_error,
+};
 pub use silence::{
     MAX_SILENCE_DURATION, MAX_SILENCE_FIELD_BYTES, SILENCE_LABEL, Silence, SilenceScope,
 };

@@ -18,7 +18,7 @@ use crate::CommandContext;
 use crate::{
     ClusterSnapshot,
     shared::{
-        disclosure::{disclosed_json_text, disclosed_text},
+        disclosure::Output,
         error::{UNKNOWN, USAGE, WithExitCode},
         output::{print, print_notices},
         read_swarms::read_swarms,
@@ -68,15 +68,13 @@ pub async fn run(cx: &CommandContext<'_>, args: &CheckArgs) -> Result<u8> {
     let snapshots = snapshots.into_iter().map(|result| result.map_err(CheckError::Unreachable));
     let invalid = cx.notices.iter().cloned().map(|notice| Err(CheckError::Configuration(notice)));
     let snapshots: Vec<_> = snapshots.chain(invalid).collect();
-    let (verdict, mut text) = check(&snapshots, json);
-    if !json {
-        text = disclosed_text(&text);
-    }
-    if !json && verdict != Verdict::Unknown && std::io::stdout().is_terminal() {
-        text += "Run skep why to also examine the sites, the logs and the nodes.\n";
-    }
+    let (verdict, text) = check(&snapshots, json);
     // If the verdict can't be printed, the status is UNKNOWN.
-    print(&text).exit_code(UNKNOWN)?;
+    print(text).exit_code(UNKNOWN)?;
+    if !json && verdict != Verdict::Unknown && std::io::stdout().is_terminal() {
+        print("Run skep why to also examine the sites, the logs and the nodes.\n")
+            .exit_code(UNKNOWN)?;
+    }
     Ok(verdict.code())
 }
 
@@ -134,11 +132,11 @@ impl Verdict {
 
 /// Returns the worst verdict of all clusters and the output to print. The text output is a summary
 /// line, followed by one line per problem.
-pub fn check(snapshots: &[CheckInput], as_json: bool) -> (Verdict, String) {
+pub fn check(snapshots: &[CheckInput], as_json: bool) -> (Verdict, Output) {
     let verdict =
         snapshots.iter().map(cluster_verdict).max_by_key(|v| v.rank()).unwrap_or(Verdict::Unknown);
     if as_json {
-        return (verdict, disclosed_json_text(check_json(snapshots, verdict)));
+        return (verdict, Output::json(check_json(snapshots, verdict)));
     }
     let has_multiple = snapshots.len() > 1;
     let summaries: Vec<String> =
@@ -158,7 +156,7 @@ pub fn check(snapshots: &[CheckInput], as_json: bool) -> (Verdict, String) {
     for gap in site_gaps(snapshots) {
         out += &format!("{}\n", clean(&gap).replace('|', "¦"));
     }
-    (verdict, out)
+    (verdict, out.into())
 }
 
 /// Returns the reasons that sites may be missing. They don't change the verdict.

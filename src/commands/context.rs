@@ -24,6 +24,7 @@ use crate::{
     ClusterSnapshot,
     cli::Cli,
     shared::{
+        disclosure::hide_from_output,
         error::{UNKNOWN, USAGE, WithExitCode},
         output::print_notices,
         read_swarms::{Snapshots, read_swarms},
@@ -140,6 +141,7 @@ impl<'f> CommandContext<'f> {
         let mut session = DirectSession::open(cluster, needs).await?;
         self.configured.remember(session.manager().endpoint(), &session.store().info().id).await;
         add_stays(session.store_mut(), cluster).await;
+        hide_from_output(session.store().hidden_values());
         Ok(session)
     }
 

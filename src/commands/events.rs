@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow};
 use serde_json::json;
-use skep_base::text::{clean, format_duration, sanitize_json};
+use skep_base::text::{clean, format_duration};
 use skep_cluster::{
     Entry, EntryLevel, Period, ServiceId, ServiceOrStack, Store, Subject, Timestamp,
     grant::ClusterNo,
@@ -20,7 +20,7 @@ use crate::{
     monitor::read_only_session,
     shared::{
         args::parse_time,
-        disclosure::{self, disclosed_text},
+        disclosure::{self, Output},
         error::{UNKNOWN, USAGE, WithExitCode},
         output::{check_write, flush_stdout, print_notices},
         read_swarms::now,
@@ -111,6 +111,7 @@ async fn follow(
             .take_commands()
             .into_iter()
             .for_each(|command| sessions.send(ClusterNo(0), command));
+        disclosure::hide_from_output(observer.store().hidden_values());
         let printed = print_entries(observer.store(), args, |entry| {
             entry.seq >= next_seq && entry.at > after
         });
@@ -189,33 +190,30 @@ fn print_entries(
             || &*entry.kind == "skep"
             || names.iter().any(|name| name.matches(entry));
         if is_named && entry.gravity != EntryLevel::Quiet && (entry.is_change() || !args.changes) {
-            writeln!(
-                io::stdout(),
-                "{}",
-                if args.json { to_json(entry, store) } else { to_text(entry) }
-            )?;
+            let line = if args.json { to_json(entry, store) } else { to_text(entry) };
+            write!(io::stdout(), "{line}")?;
         }
     }
     flush_stdout()
 }
 
-fn to_text(entry: &Entry) -> String {
+fn to_text(entry: &Entry) -> Output {
     let at = entry.at.format_utc();
-    let description = disclosed_text(&entry.description());
-    clean(&format!("{at} {:<7} {}: {description}", entry.kind, entry.name)).into_owned()
+    let line = format!("{at} {:<7} {}: {}", entry.kind, entry.name, entry.description());
+    format!("{}\n", clean(&line)).into()
 }
 
 /// Returns an entry as JSON. Fields may be added but never renamed.
-fn to_json(entry: &Entry, store: &Store) -> String {
+fn to_json(entry: &Entry, store: &Store) -> Output {
     let service = entry.subject.service().and_then(|id| store.service(id));
     let object = json!({
         "at": entry.at.to_string(),
         "kind": entry.kind,
         "name": entry.name,
         "service": service.map(|service| &service.name),
-        "message": disclosure::for_documents().apply(&entry.text),
+        "message": entry.text,
         "failure": entry.gravity == EntryLevel::Bad,
         "user": entry.who,
     });
-    sanitize_json(&object.to_string()).to_string()
+    Output::json_lines([object].into_iter())
 }

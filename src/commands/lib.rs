@@ -128,7 +128,7 @@ fn run_offline_command(cli: &Cli) -> Result<Option<u8>> {
             .render(),
         _ => return Ok(None),
     };
-    print(&text).map(|()| Some(0))
+    print(shared::disclosure::Output::verbatim(text)).map(|()| Some(0))
 }
 
 fn run_cluster_command(cli: Cli) -> Result<u8> {

@@ -41,7 +41,7 @@ pub async fn run(cx: &CommandContext<'_>, args: &ReachArgs) -> Result<u8> {
     let arguments = Vec::from_iter([&args.from].into_iter().chain(&args.to).map(String::as_str));
     let query = ReachQuery::parse(&arguments).exit_code(USAGE)?;
     let report = trace(cx, &query).await?;
-    print(&if args.json { json_text(&to_json(&report)) } else { to_text(&report) })
+    print(&if args.json { json_text(&to_json(&report)) } else { to_text(&report).into() })
         .exit_code(UNKNOWN)?;
     Ok(match report.verdict {
         Verdict::Yes => 0,

@@ -144,6 +144,7 @@ async fn list(cx: &CommandContext<'_>, json: bool) -> Result<u8> {
         };
         let heading = ["NAME", "COVERS", "LEFT", "AUTHOR", "COMMENT"].map(String::from);
         format_columns(std::iter::once(heading).chain(silences.map(row)).map(Vec::from).collect())
+            .into()
     };
     print(&text).map(|()| 0)
 }

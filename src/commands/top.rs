@@ -73,7 +73,7 @@ pub async fn run(cx: &CommandContext<'_>, args: &TopArgs) -> Result<u8> {
         store.apply(Delta::Samples(batch), at);
     }
     let report = Report { store, at, order: args.sort };
-    print(&if args.json { json_text(&report.json()) } else { report.text(args.by) })?;
+    print(&if args.json { json_text(&report.json()) } else { report.text(args.by).into() })?;
     Ok(if is_idle || store.usage().has_samples() { 0 } else { UNKNOWN })
 }
 

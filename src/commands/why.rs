@@ -24,7 +24,7 @@ use crate::{
     monitor::command_target,
     shared::{
         args::parse_time,
-        disclosure::{self, disclosed_json_text, disclosed_text},
+        disclosure::{self, Output},
         error::{UNKNOWN, USAGE, WithExitCode},
         output::print,
     },
@@ -86,9 +86,9 @@ pub async fn run(cx: &CommandContext<'_>, args: &WhyArgs) -> Result<u8> {
         }
     }
     let text = if args.json {
-        disclosed_json_text(to_json(&explanation, &facts))
+        Output::json(to_json(&explanation, &facts))
     } else {
-        disclosed_text(&to_text(&explanation))
+        to_text(&explanation).into()
     };
     print(&text).exit_code(UNKNOWN)?;
     Ok(verdict(&explanation).code())

@@ -114,7 +114,7 @@ impl MonitoredCluster {
         }
         self.metrics.refresh(self.observer.store());
         for command in self.observer.take_commands() {
-            if let Command::Store(Record::Entries(entries)) = &command {
+            if let Command::Store(Record::Entries(entries, _)) = &command {
                 self.metrics.count_failures(entries, self.observer.connection().skew);
             }
             self.commands.push(command);

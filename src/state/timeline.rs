@@ -18,7 +18,7 @@ use serde_json::Value;
 use skep_base::sort::SharedSort;
 use skep_cluster::{
     Entry, EntryCategory, EntryLevel, Journal, Period, ProblemOnset, Subject, Timestamp,
-    spec::Disclosure, volumes::Stay,
+    spec::HiddenValues, volumes::Stay,
 };
 use skep_triage::SuppressedProblem;
 
@@ -199,16 +199,22 @@ impl History {
         dated.filter(|(at, _)| *at >= now.add_nanos(-DAY_NANOS)).collect()
     }
 
-    /// Appends entries to the timeline.
+    /// Appends entries to the timeline, without the `hidden` values.
     ///
     /// # Errors
     /// Returns an error if a file cannot be written.
-    pub fn append(&self, swarm: &str, entries: &[Entry], now: Timestamp) -> io::Result<()> {
+    pub fn append(
+        &self,
+        swarm: &str,
+        entries: &[Entry],
+        hidden: &HiddenValues,
+        now: Timestamp,
+    ) -> io::Result<()> {
         let Some(dir) = self.dir(swarm) else { return Ok(()) };
         let mut by_hour: HashMap<String, String> = HashMap::new();
         for entry in entries {
             let text = by_hour.entry(hour(entry.at)).or_default();
-            let public = Disclosure::HarmlessOnly.apply(&entry.text);
+            let public = String::from(hidden.hide(&entry.text));
             *text += &format::write(&Entry { text: public.into(), ..entry.clone() })?;
             text.push('\n');
         }
@@ -404,10 +410,22 @@ mod tests {
         let old = now.add_nanos(-8 * DAY_NANOS);
         // Simulate a clock that runs ahead.
         let ahead = now.add_nanos(2 * DAY_NANOS);
-        history.append("swarm1", &[entry(old, "long ago"), entry(ahead, "then")], now).unwrap();
+        history
+            .append(
+                "swarm1",
+                &[entry(old, "long ago"), entry(ahead, "then")],
+                &Default::default(),
+                now,
+            )
+            .unwrap();
         let hostile = "lost again\u{9b}2J\u{7f}\u{202e}";
         history
-            .append("swarm1", &[entry(now.add_nanos(-5), "lost"), entry(now, hostile)], now)
+            .append(
+                "swarm1",
+                &[entry(now.add_nanos(-5), "lost"), entry(now, hostile)],
+                &Default::default(),
+                now,
+            )
             .unwrap();
         let file = history.timeline.as_ref().unwrap().join(format!("swarm1/{}.jsonl", hour(now)));
         let written = fs::read_to_string(file).unwrap();
@@ -480,7 +498,7 @@ mod tests {
             retention: Retention::default(),
         };
         let now = Timestamp::from_secs(2_000_000_000);
-        history.append("swarm1", &[entry(now, "lost")], now).unwrap();
+        history.append("swarm1", &[entry(now, "lost")], &Default::default(), now).unwrap();
         fs::create_dir(dir.path().join("swarm1/quieted.json")).unwrap();
         let entries = history.load("swarm1", now).with_gaps(now);
         let texts: Vec<&str> = entries.iter().map(|e| &*e.text).collect();
@@ -507,7 +525,7 @@ mod tests {
             vec![seen(-60_000, "lost"), seen(-20_000, "back"), seen(-10_000, "lost")],
             vec![seen(-59_600, "lost"), seen(-20_003, "back"), seen(-9_990, "lost")],
         ] {
-            history.append("swarm1", &entries, now).unwrap();
+            history.append("swarm1", &entries, &Default::default(), now).unwrap();
         }
         let entries = history.load("swarm1", now).entries;
         let texts: Vec<&str> = entries.iter().map(|e| &*e.text).collect();
@@ -541,7 +559,7 @@ mod tests {
                 seen("t2", -1_000, "→ running on n1"),
             ],
         ] {
-            history.append("swarm1", &entries, now).unwrap();
+            history.append("swarm1", &entries, &Default::default(), now).unwrap();
         }
         let entries = history.load("swarm1", now).entries;
         let reached: Vec<_> = entries.iter().filter_map(Entry::task_state).collect();

@@ -3,7 +3,8 @@
 use std::{collections::BTreeMap, sync::Mutex};
 
 use skep_cluster::{
-    Entry, Period, ProblemOnset, RolledBackDeploy, Timestamp, spec::CurrentSpec, volumes::Stay,
+    Entry, Period, ProblemOnset, RolledBackDeploy, Timestamp, spec::CurrentSpec,
+    spec::HiddenValues, volumes::Stay,
 };
 use skep_triage::SuppressedProblem;
 
@@ -20,8 +21,8 @@ pub struct HistoryWriter(std::sync::mpsc::Sender<(String, Record, Timestamp)>);
 /// Data to persist.
 #[derive(Debug)]
 pub enum Record {
-    /// Timeline entries.
-    Entries(Vec<Entry>),
+    /// Timeline entries, and the values that they must not repeat.
+    Entries(Vec<Entry>, HiddenValues),
     /// Acknowledged and muted problems.
     Muted(Vec<SuppressedProblem>),
     /// The start times of open problems.
@@ -47,7 +48,7 @@ impl Record {
     /// Fails if the file can't be written.
     pub fn store(&self, history: &History, swarm: &str, now: Timestamp) -> std::io::Result<()> {
         match self {
-            Self::Entries(entries) => history.append(swarm, entries, now),
+            Self::Entries(entries, hidden) => history.append(swarm, entries, hidden, now),
             Self::Muted(muted) => history.store_muted(swarm, muted),
             Self::Onsets(onsets) => history.store_onsets(swarm, onsets),
             Self::Stays(stays) => history.store_stays(swarm, stays),
@@ -124,7 +125,7 @@ mod tests {
         };
         let writer = HistoryWriter::new(history, move |message| drop(error_sender.send(message)));
         let now = Timestamp::from(jiff::Timestamp::now());
-        writer.enqueue("s", Record::Entries(Vec::new()), now);
+        writer.enqueue("s", Record::Entries(Vec::new(), HiddenValues::default()), now);
         writer.enqueue("s", Record::Muted(Vec::new()), now);
         drop(writer);
         let errors: Vec<String> =

@@ -350,7 +350,7 @@ fn history(dir: &Path) -> History {
 fn golden_timeline_and_muted_problems() {
     let dir = tempfile::tempdir().unwrap();
     let state = history(dir.path());
-    state.append("swarm1", &entries(), NOW).unwrap();
+    state.append("swarm1", &entries(), &Default::default(), NOW).unwrap();
     state.store_muted("swarm1", &muted_problems()).unwrap();
     for name in ["timeline/swarm1/2026-11-21T14.jsonl", "timeline/swarm1/quieted.json"] {
         let written = fs::read_to_string(dir.path().join(name)).unwrap();

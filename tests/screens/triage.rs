@@ -308,7 +308,7 @@ fn applied_action_appears_in_the_timeline_with_its_user() {
     assert!(
         !session_commands(&driver)
             .iter()
-            .any(|c| matches!(c, Command::Store(skep::state::Record::Entries(entries))
+            .any(|c| matches!(c, Command::Store(skep::state::Record::Entries(entries, _))
             if entries.iter().any(|e| e.meaning == EntryCategory::Action))),
         "actions are already in the audit file and should not be stored twice"
     );
@@ -415,7 +415,7 @@ fn new_timeline_entries_are_stored_exactly_once() {
     let stored: Vec<Entry> = session_commands(&driver)
         .into_iter()
         .filter_map(|c| match c {
-            Command::Store(skep::state::Record::Entries(entries)) => Some(entries.clone()),
+            Command::Store(skep::state::Record::Entries(entries, _)) => Some(entries.clone()),
             _ => None,
         })
         .flatten()

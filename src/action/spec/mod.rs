@@ -14,7 +14,8 @@ pub(crate) mod yaml;
 pub use diff::{DiffLine, Mark, specs as diff_specs, texts as text_diff};
 pub use image::{ImageError, registry_name, strip_stale_digest};
 pub use mask::{
-    PrivateValues, mask_command_of, mask_document, mask_env, mask_file, mask_for_editing, mask_text,
+    PrivateValues, hide_file_values, mask_command_of, mask_document, mask_env, mask_file,
+    mask_for_editing, mask_text,
 };
 pub use object::StackObject;
 pub use validate::{Adjustment, ApiVersion, DroppedField, RejectedValue, Rejection, TemplateError};

@@ -148,6 +148,8 @@ pub struct TaskSpec {
     pub health: TaskHealthCheck,
     /// The time that the container is given to stop before it is killed.
     pub stop_grace: Duration,
+    /// The whole spec. The task's log can repeat values that its service no longer has.
+    pub json: Arc<str>,
 }
 
 /// The health check that a task must pass before it counts as running.

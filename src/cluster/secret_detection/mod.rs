@@ -1,15 +1,22 @@
 //! Detects values that look like secrets, so that they can be masked before display.
 
+mod arguments;
 mod harmless;
 mod name;
+mod settings;
 mod value;
 
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
 use serde_json::Value;
 
-pub use self::harmless::is_harmless_variable;
 use self::name::{Meaning, Name};
+pub(crate) use self::settings::is_private_setting;
+pub use self::{
+    arguments::hide_arguments,
+    harmless::is_harmless_variable,
+    settings::{COMMAND_FIELDS, SpecSettings},
+};
 use super::Service;
 use crate::logs::Quote;
 
@@ -74,12 +81,11 @@ impl SpecSecrets {
         let mut values = Vec::new();
         for spec in &self.0 {
             let spec: Value = serde_json::from_str(spec).unwrap_or_default();
-            let entries =
-                spec["TaskTemplate"]["ContainerSpec"]["Env"].as_array().into_iter().flatten();
-            let variables = entries.filter_map(|entry| entry.as_str()?.split_once('='));
-            values.extend(
-                variables.flat_map(|(name, value)| secret_parts(name, value)).map(str::to_owned),
-            );
+            let mut found = SpecSettings::default();
+            found.add(&spec);
+            let parts =
+                found.settings.into_iter().flat_map(|(name, value)| secret_parts(name, value));
+            values.extend(parts.map(str::to_owned));
         }
         values
     }
@@ -88,11 +94,10 @@ impl SpecSecrets {
 /// Returns the parts of a variable that must not appear in a quoted log line. A parser that rejects
 /// a URL often quotes its password up to the first special character.
 fn secret_parts<'v>(name: &str, value: &'v str) -> impl Iterator<Item = &'v str> + use<'v> {
-    let secret = match value.split_once("://") {
-        Some((_, rest)) => {
-            rest.rsplit_once('@').and_then(|(login, _)| Some(login.split_once(':')?.1))
-        }
-        None => looks_secret(name, value).then_some(value),
+    let secret = if value.contains("://") {
+        url_password(value)
+    } else {
+        looks_secret(name, value).then_some(value)
     };
     let parts = secret.into_iter().flat_map(|secret| secret.split(['#', '/', '?', '@', ':']));
     // Masking a plain word such as `postgres` wherever it occurs would reveal that it
@@ -103,9 +108,40 @@ fn secret_parts<'v>(name: &str, value: &'v str) -> impl Iterator<Item = &'v str>
     })
 }
 
+pub(crate) fn url_password(url: &str) -> Option<&str> {
+    let (_, rest) = url.split_once("://")?;
+    let (login, _) = rest.rsplit_once('@')?;
+    Some(login.split_once(':')?.1)
+}
+
+/// Masks the credentials in an engine's error that quotes the options of a mount, as in
+/// `mount //nas/media:/mnt, data: username=ops,password=plum: permission denied`.
+pub fn mask_mount_error(error: &str) -> Cow<'_, str> {
+    const START: &str = "data: ";
+
+    let Some((head, rest)) = error.split_once(START) else { return error.into() };
+    let (options, reason) = rest.split_at(rest.rfind(": ").unwrap_or(rest.len()));
+    let mask = |option: &str| match option.split_once('=') {
+        Some((name, value)) if looks_secret(name, value) => format!("{name}={SECRET_PLACEHOLDER}"),
+        _ => option.to_owned(),
+    };
+    let options = Vec::from_iter(options.split(',').map(mask)).join(",");
+    format!("{head}{START}{options}{reason}").into()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn mount_error_keeps_everything_but_its_credentials() {
+        let error = |password: &str| {
+            format!("mount //nas/a:/mnt, data: username=ops,pass={password},vers=3.0: no route")
+        };
+        assert_eq!(mask_mount_error(&error("a: b")), error(SECRET_PLACEHOLDER));
+        let nfs = "mount :/a:/mnt, data: addr=10.0.0.9,nfsvers=4,sec=sys: connection refused";
+        assert_eq!(mask_mount_error(nfs), nfs);
+    }
 
     #[test]
     fn authorization_headers_look_secret() {

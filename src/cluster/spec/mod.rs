@@ -12,6 +12,7 @@ mod field;
 mod fingerprint;
 mod handover;
 mod health_hosts;
+mod hidden_values;
 mod identity;
 mod normalize;
 mod path;
@@ -37,6 +38,7 @@ pub use self::{
         DRAIN_LABEL, ForcedUpdate, HANDOVER_LABEL, HandoverMarker, HandoverSettings, undo_handover,
         with_handover,
     },
+    hidden_values::{HiddenValues, PublicText, ValueSources},
     normalize::{align_notation, normalize_spec, same_element, same_field, same_spec},
     path::{child_path, clean_path, field_names, items, plain_text, select, select_mut},
     stopped::{
@@ -47,7 +49,7 @@ pub use self::{
     },
     temporary::without_temporary_changes,
     units::{ParseQuantityError, Quantity, Unit},
-    variable_values::{Disclosure, without_variable_values},
+    variable_values::{Disclosure, SHELL_WORD, without_variable_values},
     version::{
         AUTO_ROLLBACK_ACTION, CurrentSpec, ROLLBACK_ACTION, SpecStart, SpecVersion,
         detect_identical_deploy, without_scale,

@@ -31,12 +31,13 @@ static LAST_VALUE: LazyLock<Option<Regex>> = LazyLock::new(|| {
         .ok()
 });
 
+/// The pattern of one word of a shell command. The last part may lack its closing quote if the
+/// command was shortened.
+pub const SHELL_WORD: &str = r"(?:\$'(?:[^'\\]|\\.)*'?|'[^']*'?|\\.|[^\s'\\])+";
+
 /// Matches a flag of a `docker` command that sets a variable, with its quoted argument.
-static FLAG: LazyLock<Option<Regex>> = LazyLock::new(|| {
-    // The last part may lack its closing quote if the command was shortened.
-    let word = r"(?:\$'(?:[^'\\]|\\.)*'?|'[^']*'?|\\.|[^\s'\\])+";
-    Regex::new(&format!("(?<flag> --env(?:-add)? )(?<word>{word})")).ok()
-});
+static FLAG: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new(&format!("(?<flag> --env(?:-add)? )(?<word>{SHELL_WORD})")).ok());
 
 /// The values of variables that a text may show.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -48,19 +49,17 @@ pub enum Disclosure {
     HarmlessOnly,
 }
 
-impl Disclosure {
-    /// Removes the values that must not be shown from the descriptions and the commands in `text`.
-    pub fn apply(self, text: &str) -> Cow<'_, str> {
-        if self == Self::AsOnScreen || !text.contains(VARIABLE_NOUN) {
-            return text.into();
-        }
-
-        let is_shown = |name: &str, value: &str| {
-            value == SECRET_PLACEHOLDER || is_harmless_variable(name, value)
-        };
-        let filter = |line| remove_values(&hide_flag_values(line), is_shown).into_owned();
-        Vec::from_iter(text.split('\n').map(filter)).join("\n").into()
+/// Removes the values that are not known to be harmless from the descriptions and the commands in
+/// `text`.
+pub(super) fn hide_described_values(text: &str) -> Cow<'_, str> {
+    if !text.contains(VARIABLE_NOUN) {
+        return text.into();
     }
+
+    let is_shown =
+        |name: &str, value: &str| value == SECRET_PLACEHOLDER || is_harmless_variable(name, value);
+    let filter = |line| remove_values(&hide_flag_values(line), is_shown).into_owned();
+    Vec::from_iter(text.split('\n').map(filter)).join("\n").into()
 }
 
 /// Turns `--env-add A=1` into `--env-add 'A=<hidden>'`, unless the value is harmless.
@@ -110,7 +109,9 @@ fn remove_values(text: &str, is_shown: impl Fn(&str, &str) -> bool) -> Cow<'_, s
     while let Some(found) = start.captures(rest) {
         let name_end = found.name("name").map_or(0, |name| name.end());
         public += &rest[..name_end];
-        if found.name("plain").is_some() {
+        // A shell command can start with `env A=1` too.
+        let is_command = found[0].ends_with('=') && !rest.contains(" added") && !rest.contains('…');
+        if found.name("plain").is_some() || is_command {
             rest = &rest[name_end..];
             continue;
         }
@@ -187,9 +188,8 @@ mod tests {
         let text = "env LOG info → debug, env SENHA a → \"b, c\", env DB_PORT=5432 added, env PIN_2=48 \
             added (by ann)\nupdate: docker service update --env-add LOG=debug --env-add 'A=it'\\''s a' \
             --env-add $'B=x\\ny' --env-add C=plum web";
-        assert_eq!(Disclosure::AsOnScreen.apply(text), text);
         assert_eq!(
-            Disclosure::HarmlessOnly.apply(text),
+            hide_described_values(text),
             "env LOG info → debug, env SENHA changed, env DB_PORT=5432 added, env PIN_2 added (by ann)\n\
              update: docker service update --env-add LOG=debug --env-add 'A=<hidden>' \
              --env-add 'B=<hidden>' --env-add 'C=<hidden>' web"

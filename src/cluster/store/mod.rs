@@ -4,6 +4,7 @@ mod apply;
 mod availability;
 mod changes;
 mod counts;
+mod hidden_values;
 mod lookup;
 mod nodes;
 mod objects;
@@ -88,6 +89,10 @@ pub struct Store {
     pub(super) relations: OnceLock<Relations>,
     /// Built from the specs and the networks on first use.
     pub(super) wiring: OnceLock<super::wiring::Wiring>,
+    /// Collected from the specs on first use.
+    hidden_values: OnceLock<super::spec::HiddenValues>,
+    /// The specs that were replaced or removed last, oldest first.
+    retired_specs: std::collections::VecDeque<Arc<str>>,
     /// Stacks that have drifted from their last deploy.
     pub(super) drifts: Option<Vec<Drift>>,
     /// The results of the latest plan's lookups on the nodes.

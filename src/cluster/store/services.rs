@@ -46,6 +46,7 @@ impl Store {
                     if existing.spec != service.spec {
                         // Rules that span several services need to run again.
                         self.dirty.swarm = true;
+                        self.retire_spec(&existing);
                     }
                     // An unreadable service has no spec to compare with.
                     if existing.spec != service.spec
@@ -63,6 +64,7 @@ impl Store {
                         self.journal_listing(&service, true, at);
                     }
                     self.observations.record_endpoint(None, &service);
+                    self.hidden_values.take();
                     self.names_revision += 1;
                     self.dirty.swarm = true;
                     self.service_changed(&service.id);
@@ -73,6 +75,7 @@ impl Store {
         for (id, removed) in old {
             self.journal_listing(&removed, false, at);
             self.evidence.remove(&id);
+            self.retire_spec(&removed);
             self.observations.record_disruption(Disruption::new(
                 &removed,
                 DisruptionKind::Removed,

@@ -70,6 +70,9 @@ impl Store {
             return;
         }
         self.bump_revision(DataKind::Tasks);
+        if self.hidden_values.get().is_some() && !self.has_current_template(&task) {
+            self.hidden_values.take();
+        }
         if self.tasks_known {
             self.journal_task(None, &task, at);
         }

@@ -61,7 +61,7 @@ pub async fn run(cx: &CommandContext<'_>, args: &ImagesArgs) -> Result<u8> {
     print(&if args.json {
         json_text(&to_json(&checks, listing))
     } else {
-        to_text(&checks, listing)
+        to_text(&checks, listing).into()
     })?;
     let node_errors = facts.nodes.iter().filter_map(|(node, listing)| {
         Some(format!("{}: {}", store.node_label(node), listing.as_ref().err()?))

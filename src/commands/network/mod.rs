@@ -19,7 +19,8 @@ use skep_session::{
 };
 
 use self::check::NetworkCheckArgs;
-use super::service::list::{FilterKey, has_label, id_lines, json_lines, parse_filters};
+use super::service::list::{FilterKey, has_label, id_lines, parse_filters};
+use crate::shared::disclosure::Output;
 use crate::{
     CommandContext,
     shared::{
@@ -127,14 +128,14 @@ fn listing(
     is_match: impl Fn(&Network, &Store) -> bool,
     args: &ListArgs,
     now: Timestamp,
-) -> String {
+) -> Output {
     let mut networks: Vec<&Network> = store.networks().filter(|n| is_match(n, store)).collect();
     networks.shared_sort_by_key(|network| (&network.name, &network.id));
     let networks = networks.into_iter();
     if args.quiet {
-        id_lines(networks.map(|network| network.id.as_str()))
+        id_lines(networks.map(|network| network.id.as_str())).into()
     } else if args.format.is_some() {
-        json_lines(networks.map(|n| {
+        Output::json_lines(networks.map(|n| {
             json!({ "Driver": &*n.driver, "ID": n.id.as_str(), "Name": &*n.name, "Scope": &*n.scope })
         }))
     } else if args.json {
@@ -144,6 +145,7 @@ fn listing(
         let rows = networks.map(|n| [n.id.as_str(), &n.name, &n.driver, &n.scope]);
         let rows = [["ID", "NAME", "DRIVER", "SCOPE"]].into_iter().chain(rows);
         format_columns(rows.map(|row| row.map(|cell| clean(cell).into_owned()).into()).collect())
+            .into()
     }
 }
 

@@ -79,7 +79,7 @@ pub async fn run(cx: &CommandContext<'_>, args: &NodesArgs) -> Result<u8> {
         let nodes = swarms.iter().flatten().map(node_json).collect();
         json_text(&json!({ "nodes": Value::Array(nodes) }))
     } else {
-        swarms.iter().map(|rows| nodes_text(rows)).collect::<Vec<_>>().join("\n")
+        swarms.iter().map(|rows| nodes_text(rows)).collect::<Vec<_>>().join("\n").into()
     };
     print(&text)?;
     Ok(if errors.is_empty() { 0 } else { UNKNOWN })

@@ -17,6 +17,7 @@ use skep_cluster::{Service, ServiceId, Store, Task, Timestamp};
 use skep_session::{Needs, ServiceNeed};
 
 use super::find_services;
+use crate::shared::disclosure::Output;
 use crate::{
     CommandContext,
     shared::{
@@ -86,10 +87,6 @@ pub(crate) fn id_lines<'a>(ids: impl Iterator<Item = &'a str>) -> String {
     ids.map(|id| format!("{}\n", clean(id))).collect()
 }
 
-pub(crate) fn json_lines(rows: impl Iterator<Item = Value>) -> String {
-    rows.map(|row| format!("{}\n", sanitize_json(&row.to_string()))).collect()
-}
-
 /// Returns a service with the fields of `docker service ls --format json`.
 fn docker_service(store: &Store, service: &Service) -> Value {
     let own = service_json(store, service);
@@ -147,18 +144,18 @@ fn services_text(
     is_match: impl Fn(&Service, &Store) -> bool,
     args: &ListArgs,
     now: Timestamp,
-) -> String {
+) -> Output {
     let mut services: Vec<&Service> = store.services().filter(|s| is_match(s, store)).collect();
     services.shared_sort_by_key(|service| &service.name);
     if args.quiet {
-        id_lines(services.iter().map(|service| service.id.as_str()))
+        id_lines(services.iter().map(|service| service.id.as_str())).into()
     } else if args.format.is_some() {
-        json_lines(services.iter().map(|service| docker_service(store, service)))
+        Output::json_lines(services.iter().map(|service| docker_service(store, service)))
     } else if args.json {
         let entries: Vec<Value> = services.iter().map(|s| service_json(store, s)).collect();
         json_text(&json!({ "as_of": time_json(Some(now)), "services": entries }))
     } else {
-        services_table(store, services.into_iter())
+        services_table(store, services.into_iter()).into()
     }
 }
 
@@ -182,14 +179,14 @@ fn tasks_text(
     is_match: impl Fn(&Task, &Store) -> bool,
     args: &ListArgs,
     now: Timestamp,
-) -> String {
+) -> Output {
     let ids: Vec<_> = targets.iter().filter_map(|target| target.service().cloned()).collect();
     let mut tasks = sorted_tasks(store, &ids);
     tasks.retain(|task| is_match(task, store));
     if args.quiet {
-        id_lines(tasks.iter().map(|task| task.id.as_str()))
+        id_lines(tasks.iter().map(|task| task.id.as_str())).into()
     } else if args.format.is_some() {
-        json_lines(tasks.iter().map(|task| docker_task(store, task, now)))
+        Output::json_lines(tasks.iter().map(|task| docker_task(store, task, now)))
     } else if args.json {
         let entries: Vec<Value> = tasks
             .iter()
@@ -201,7 +198,7 @@ fn tasks_text(
             .collect();
         json_text(&json!({ "as_of": time_json(Some(now)), "tasks": entries }))
     } else {
-        tasks_table(store, &tasks, now)
+        tasks_table(store, &tasks, now).into()
     }
 }
 
@@ -229,11 +226,11 @@ pub(super) async fn inspect(
     if !reveal {
         documents.iter_mut().for_each(mask_document);
     }
-    print(&if json {
-        json_text(&documents.into())
+    print(Output::verbatim(if json {
+        format!("{}\n", sanitize_json(&format!("{:#}", Value::from(documents))))
     } else {
         let texts: Vec<String> = documents.iter().map(to_yaml).collect();
         sanitize_multiline(&texts.join("---\n")).into_owned()
-    })?;
+    }))?;
     Ok(0)
 }

@@ -1,18 +1,33 @@
-//! Decides which values of variables a command's output shows. Output that outlives the terminal
+//! Decides which values of a spec a command's output shows. Output that outlives the terminal
 //! shows only those that are known to be harmless, unless the user has passed `--reveal`.
 
 use std::{
-    borrow::Cow,
+    fmt,
     io::{self, IsTerminal},
-    sync::atomic::{AtomicBool, Ordering},
+    ops::Deref,
+    sync::{
+        LazyLock, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use serde_json::Value;
-use skep_cluster::spec::Disclosure;
-
-use super::table::json_text;
+use skep_base::text::sanitize_json;
+use skep_cluster::spec::{Disclosure, HiddenValues};
 
 static IS_REVEALED: AtomicBool = AtomicBool::new(false);
+
+/// The hidden values of every spec that the command has read or planned.
+static HIDDEN: LazyLock<Mutex<HiddenValues>> = LazyLock::new(Mutex::default);
+
+/// Hides `values` in all further output that outlives the terminal.
+pub fn hide_from_output(values: &HiddenValues) {
+    HIDDEN.lock().unwrap_or_else(PoisonError::into_inner).extend(values);
+}
+
+fn hidden_values() -> HiddenValues {
+    HIDDEN.lock().unwrap_or_else(PoisonError::into_inner).clone()
+}
 
 /// Applies `--reveal` to all further output.
 pub fn reveal_values() {
@@ -40,31 +55,85 @@ pub fn for_stream(stream: &impl IsTerminal) -> Disclosure {
     if is_screen(stream) { Disclosure::AsOnScreen } else { for_documents() }
 }
 
-/// Prepares text that describes changes for standard output.
-pub fn disclosed_text(text: &str) -> String {
-    for_stream(&io::stdout()).apply(text).into_owned()
+/// Returns `text` with the values that `stream` may show.
+pub fn disclosed_text(stream: &impl IsTerminal, text: &str) -> String {
+    match for_stream(stream) {
+        Disclosure::AsOnScreen => text.to_owned(),
+        Disclosure::HarmlessOnly => hidden_values().hide(text).into(),
+    }
 }
 
-/// Formats JSON whose strings describe changes.
-pub fn disclosed_json_text(value: Value) -> String {
-    json_text(&disclosed_json(value))
-}
-
-/// Like [`disclosed_json_text`], for a part of a document.
+/// Returns a document, or a part of one, with the values that documents may show.
 pub fn disclosed_json(mut value: Value) -> Value {
-    apply_to_strings(&mut value, for_documents());
+    if for_documents() == Disclosure::HarmlessOnly {
+        hidden_values().hide_in_json(&mut value);
+    }
     value
 }
 
-fn apply_to_strings(value: &mut Value, disclosure: Disclosure) {
-    match value {
-        Value::Object(map) => map.values_mut().for_each(|item| apply_to_strings(item, disclosure)),
-        Value::Array(items) => items.iter_mut().for_each(|item| apply_to_strings(item, disclosure)),
-        Value::String(text) => {
-            if let Cow::Owned(filtered) = disclosure.apply(text) {
-                *text = filtered;
-            }
-        }
-        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+/// Text for standard output. Converting a string removes the values that must not be shown there.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Output(String);
+
+impl Output {
+    /// Formats a JSON document with indentation.
+    pub fn json(value: Value) -> Self {
+        Self(format!("{}\n", sanitize_json(&format!("{:#}", disclosed_json(value)))))
+    }
+
+    /// Formats one JSON document per line.
+    pub fn json_lines(rows: impl Iterator<Item = Value>) -> Self {
+        let line = |row| format!("{}\n", sanitize_json(&disclosed_json(row).to_string()));
+        Self(rows.map(line).collect())
+    }
+
+    /// Keeps every value. This is only for output whose purpose is the values, such as an export,
+    /// and for text that has nothing from a cluster.
+    pub fn verbatim(text: impl Into<String>) -> Self {
+        Self(text.into())
+    }
+}
+
+impl From<&str> for Output {
+    fn from(text: &str) -> Self {
+        Self(disclosed_text(&io::stdout(), text))
+    }
+}
+
+impl From<&String> for Output {
+    fn from(text: &String) -> Self {
+        text.as_str().into()
+    }
+}
+
+impl From<String> for Output {
+    fn from(text: String) -> Self {
+        text.as_str().into()
+    }
+}
+
+impl From<&Self> for Output {
+    fn from(output: &Self) -> Self {
+        output.clone()
+    }
+}
+
+impl PartialEq<&str> for Output {
+    fn eq(&self, other: &&str) -> bool {
+        self.0 == *other
+    }
+}
+
+impl Deref for Output {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for Output {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self)
     }
 }

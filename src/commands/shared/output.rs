@@ -22,14 +22,15 @@ use tracing_subscriber::{
 use unicode_width::UnicodeWidthStr;
 
 use super::{
-    disclosure,
+    disclosure::{Output, disclosed_text},
     error::{USAGE, exit_code_of},
     read_swarms::now,
 };
 use crate::{cli::Cli, help::short_help};
 
 /// Prints a command's output to stdout. Fails if the output can't be written.
-pub fn print(text: &str) -> Result<()> {
+pub fn print(text: impl Into<Output>) -> Result<()> {
+    let text = &*text.into();
     // Sanitize again as a last line of defense, although callers have already done so. Piped output
     // is left unchanged, so that paths stay exact.
     if io::stdout().is_terminal() {
@@ -41,7 +42,8 @@ pub fn print(text: &str) -> Result<()> {
 
 /// Prints prose. On a terminal, long lines are word-wrapped with a hanging indent.
 pub fn print_wrapped(text: &str) -> Result<()> {
-    print(&wrap_for_terminal(text))
+    // A value that is split over two lines could not be found.
+    print(Output::verbatim(wrap_for_terminal(&Output::from(text))))
 }
 
 /// Like [`print_wrapped`] for the concatenation of `parts`, each of which is printed in its style.
@@ -50,8 +52,9 @@ pub fn print_styled(parts: &[(Style, &str)]) -> Result<()> {
         return print(&String::from_iter(parts.iter().map(|(_, text)| *text)));
     }
     // The text is sanitized first, because that would also disable the styles.
-    let styled =
-        |(style, text): &(Style, &str)| format!("{style}{}{style:#}", sanitize_multiline(text));
+    let styled = |(style, text): &(Style, &str)| {
+        format!("{style}{}{style:#}", sanitize_multiline(&Output::from(*text)))
+    };
     write_stdout(&wrap_for_terminal(&String::from_iter(parts.iter().map(styled))))
 }
 
@@ -102,9 +105,8 @@ pub fn flush_stdout() -> io::Result<()> {
 
 /// Prints each notice to stderr on its own line, prefixed with `skep:`.
 pub fn print_notices(notices: &[String]) {
-    let disclosure = disclosure::for_stream(&io::stderr());
     for notice in notices {
-        let _ = writeln!(io::stderr(), "skep: {}", clean(&disclosure.apply(notice)));
+        let _ = writeln!(io::stderr(), "skep: {}", clean(&disclosed_text(&io::stderr(), notice)));
     }
 }
 

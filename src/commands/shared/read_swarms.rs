@@ -181,6 +181,7 @@ async fn read_cluster(
             // Suggested commands use the endpoints, because Docker may not know the cluster's name.
             snapshot.command_target = crate::monitor::target_options(cluster, false);
         }
+        super::disclosure::hide_from_output(snapshot.store.hidden_values());
         snapshots.results.push(Ok(snapshot));
     }
     // If only one Swarm responded, assume that the failed endpoints are its managers. With several

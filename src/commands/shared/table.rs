@@ -1,10 +1,10 @@
 //! Formats command output as aligned columns or JSON.
 
-use skep_base::text::sanitize_json;
+use super::disclosure::Output;
 
 /// Pretty-prints JSON, escaping any characters that are unsafe to show on a terminal.
-pub fn json_text(value: &serde_json::Value) -> String {
-    format!("{}\n", sanitize_json(&format!("{value:#}")))
+pub fn json_text(value: &serde_json::Value) -> Output {
+    Output::json(value.clone())
 }
 
 /// Formats rows of cells as left-aligned columns.

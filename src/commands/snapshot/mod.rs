@@ -19,7 +19,6 @@ pub use self::{objects::network_json, stream::write_snapshot_json};
 use crate::{
     ClusterSnapshot, CommandContext,
     shared::{
-        disclosure::disclosed_text,
         error::{UNKNOWN, WithExitCode},
         output::{check_write, flush_stdout, print, print_notices},
         table::format_columns,
@@ -55,7 +54,7 @@ pub async fn run(cx: &CommandContext<'_>, args: &SnapshotArgs) -> Result<u8> {
         let written = write_snapshot_json(BufWriter::new(stdout().lock()), &snapshots);
         check_write(written.and_then(|()| flush_stdout()))?;
     } else {
-        print(&disclosed_text(&snapshot_text(&snapshots)))?;
+        print(snapshot_text(&snapshots))?;
     }
     Ok(if missing.is_empty() { 0 } else { UNKNOWN })
 }

@@ -12,7 +12,7 @@ use super::{CLEAR_TEXT_NOTICE, EXIT_CHANGES, list::report_unreadable};
 use crate::{
     CommandContext,
     shared::{
-        disclosure,
+        disclosure::{self, Output},
         error::FAILED,
         output::{print, print_notices},
         table::json_text,
@@ -51,13 +51,13 @@ pub(super) async fn run(
                 print_notices(&[CLEAR_TEXT_NOTICE.into()]);
             }
             print_notices(&Vec::from_iter((!manual_edits.is_empty()).then_some(notice)));
-            text
+            Output::verbatim(text)
         }
         (true, [drift]) if name.is_some() => json_text(&drift_json(drift)),
         (true, all) => {
             json_text(&json!({ "stacks": all.iter().map(drift_json).collect::<Vec<_>>() }))
         }
-        (false, all) => drift_text(all, now),
+        (false, all) => drift_text(all, now).into(),
     };
     print(&text)?;
     print_notices(&read_errors);

@@ -16,6 +16,7 @@ use skep_cluster::grant::ClusterNo;
 use skep_session::{Needs, StackRequest, direct::DirectSession, read_stack, terminal::ExitSignals};
 
 use super::CLEAR_TEXT_NOTICE;
+use crate::shared::disclosure::Output;
 use crate::{
     CommandContext,
     shared::output::{print, print_notices, write_new_file},
@@ -40,7 +41,7 @@ pub(super) async fn run(cx: &CommandContext<'_>, name: &str, dir: Option<&Path>)
             ..DeployOptions::default()
         };
     } else {
-        print(&export.text)?;
+        print(Output::verbatim(export.text.as_str()))?;
         if !source.export(ConfigStyle::Files).configs.is_empty() {
             notices.push("configs are external. Use -o DIR to export their content.".into());
         }

@@ -11,6 +11,7 @@ use skep_base::{
 use skep_cluster::{PublishMode, Service, ServiceId, Store, Task, Timestamp};
 use skep_session::{Needs, ServiceNeed};
 
+use crate::shared::disclosure::Output;
 use crate::{
     CommandContext,
     shared::{
@@ -31,7 +32,7 @@ pub(super) async fn stacks(cx: &CommandContext<'_>, json: bool) -> Result<u8> {
     Ok(report_unreadable(session.store()))
 }
 
-fn stacks_text(store: &Store, json: bool) -> String {
+fn stacks_text(store: &Store, json: bool) -> Output {
     let stacks = store.relations().stacks().iter().filter(|stack| !stack.name.is_empty());
     let stacks: Vec<_> =
         stacks.map(|stack| (stack.name.to_string(), store.progress(stack))).collect();
@@ -56,7 +57,7 @@ fn stacks_text(store: &Store, json: bool) -> String {
                 format!("{}/{}", progress.running, progress.desired),
             ]
         }));
-        format_columns(lines)
+        format_columns(lines).into()
     }
 }
 
@@ -80,7 +81,7 @@ pub(super) async fn services(cx: &CommandContext<'_>, name: &str, json: bool) ->
     let to_text = |store: &Store| {
         let services = ids.iter().filter_map(|id| store.service(id));
         if !json {
-            return services_table(store, services);
+            return services_table(store, services).into();
         }
         let entries: Vec<Value> = services.map(|service| service_json(store, service)).collect();
         json_text(&json!({ "stack": name, "as_of": time_json(Some(now)), "services": entries }))
@@ -97,7 +98,7 @@ pub(super) async fn tasks(cx: &CommandContext<'_>, name: &str, json: bool) -> Re
     let to_text = |store: &Store| {
         let tasks = sorted_tasks(store, &ids);
         if !json {
-            return tasks_table(store, &tasks, now);
+            return tasks_table(store, &tasks, now).into();
         }
         let entries: Vec<Value> = tasks.iter().map(|task| task_json(store, task)).collect();
         json_text(&json!({ "stack": name, "as_of": time_json(Some(now)), "tasks": entries }))

@@ -5,9 +5,11 @@ use std::{ffi::OsString, path::PathBuf};
 use anyhow::Result;
 use skep_action::deploy_recorder::query;
 use skep_base::text::clean;
+use skep_cluster::mask_mount_error;
 use skep_engine::Engine;
 use skep_session::{Needs, terminal::ExitSignals};
 
+use crate::shared::disclosure::Output;
 use crate::{
     CommandContext,
     shared::output::{print, print_notices},
@@ -76,7 +78,13 @@ pub(crate) async fn config(options: &ConfigArgs) -> Result<u8> {
 async fn run(engine: Option<&Engine>, args: &[OsString]) -> Result<u8> {
     let mut signals = ExitSignals::new()?;
     let output = signals.or_exit(query(engine, args)).await??;
-    print(&sanitize(&output.stdout))?;
+    let text = sanitize(&output.stdout);
+    if engine.is_some() {
+        // A list of tasks has their errors.
+        print(String::from_iter(text.split_inclusive('\n').map(mask_mount_error)))?;
+    } else {
+        print(Output::verbatim(text))?;
+    }
     print_notices(&output.stderr.lines().map(str::to_owned).collect::<Vec<_>>());
     Ok(0)
 }

@@ -71,8 +71,11 @@ pub async fn list(cx: &CommandContext<'_>, args: &FilesArgs) -> Result<u8> {
     let request = TaskRequest::Browse(read.clone());
     let report = |content| {
         let VolumeContent::Directory(listing) = content else { bail!("nothing was listed") };
-        let text =
-            if args.json { json_text(&to_json(&read, &listing)) } else { table(&read, &listing) };
+        let text = if args.json {
+            json_text(&to_json(&read, &listing))
+        } else {
+            table(&read, &listing).into()
+        };
         print(&text)?;
         print_notices(&Vec::from_iter(listing.limit.map(|limit| limit.describe())));
         Ok(if listing.limit.is_some() { FAILED } else { 0 })

@@ -22,6 +22,7 @@ use self::{
     archive::{BackupArgs, RestoreArgs},
     files::{CopyArgs, FilesArgs},
 };
+use crate::shared::disclosure::Output;
 use crate::{
     CommandContext,
     shared::{
@@ -172,7 +173,7 @@ fn skipped_nodes<'a>(
     nodes.iter().filter_map(|node| Some((node, store.node_label(node), error_of(node)?))).collect()
 }
 
-fn listing(nodes: &[NodeId], store: &Store, json: bool) -> String {
+fn listing(nodes: &[NodeId], store: &Store, json: bool) -> Output {
     let mut rows = Vec::new();
     for node in nodes {
         if let Some(Ok(survey)) = store.node_facts().surveys.get(node) {
@@ -189,7 +190,7 @@ fn listing(nodes: &[NodeId], store: &Store, json: bool) -> String {
         json_text(&json!({ "volumes": volumes, "skipped": skipped.collect::<Vec<_>>() }))
     } else {
         let heading = ["VOLUME", "NODE", "SIZE", "STATUS", "USED BY"].map(str::to_owned).to_vec();
-        format_columns([heading].into_iter().chain(rows.iter().map(Row::cells)).collect())
+        format_columns([heading].into_iter().chain(rows.iter().map(Row::cells)).collect()).into()
     }
 }
 

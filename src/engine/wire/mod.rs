@@ -117,6 +117,7 @@ impl Interner {
         let template: WireTemplate<'_> = serde_json::from_str(text)?;
         let mut spec = template.to_model();
         spec.image = self.intern(&spec.image);
+        spec.json = text.into();
         self.text_bytes += estimate_heap_bytes(&spec);
         let spec = Arc::new(spec);
         if self.specs.len() >= MAX_CACHED_SPECS
@@ -155,7 +156,10 @@ fn estimate_heap_bytes(spec: &TaskSpec) -> usize {
     let kinds = spec.reserved.generic.iter().chain(&spec.limits.generic).map(|(kind, _)| kind);
     let strings =
         mounts.chain(platforms).chain(kinds).chain(&spec.constraints).chain(&spec.log_driver);
-    let strings = strings.map(|text| &**text).chain(spec.networks.iter().map(NetworkId::as_str));
+    let strings = strings
+        .chain([&spec.json])
+        .map(|text| &**text)
+        .chain(spec.networks.iter().map(NetworkId::as_str));
     strings.map(|text| text.len() + 2 * size_of::<Arc<str>>()).sum()
 }
 

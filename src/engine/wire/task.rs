@@ -4,7 +4,9 @@ use std::{borrow::Cow, net::IpAddr, sync::Arc};
 
 use serde::{Deserialize, de::value::MapAccessDeserializer};
 use skep_base::text::truncate_message;
-use skep_cluster::{Attachment, NodeId, ServiceId, Task, TaskId, TaskSpec, TaskState};
+use skep_cluster::{
+    Attachment, NodeId, ServiceId, Task, TaskId, TaskSpec, TaskState, mask_mount_error,
+};
 
 use super::{
     Interner, MAX_ID_LEN, Text, WireVersion, check_id,
@@ -144,7 +146,7 @@ fn task(
         created: wire.created_at.time(),
         updated: wire.updated_at.time(),
         message: interner.intern(&truncate_message(&wire.status.message)),
-        err: interner.intern(&truncate_message(&wire.status.err)),
+        err: interner.intern(&truncate_message(&mask_mount_error(&wire.status.err))),
         container: container
             .filter(|c| is_container_id(&c.container_id))
             .map(|c| (*c.container_id).into()),

@@ -88,6 +88,7 @@ impl WireTemplate<'_> {
             log_driver: self.log_driver_name(),
             restart: restart.to_model(),
             template: self.fingerprint(),
+            json: Default::default(),
         }
     }
 }

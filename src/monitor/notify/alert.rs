@@ -1,7 +1,7 @@
 //! The content of notifications. The field names are part of the state file's format.
 
 use serde::{Deserialize, Serialize};
-use skep_cluster::Timestamp;
+use skep_cluster::{Timestamp, spec::PublicText};
 use skep_config::AlertSeverity;
 use skep_triage::{Role, RuleId, rule};
 
@@ -14,7 +14,7 @@ pub struct Alert {
     pub severity: AlertSeverity,
     pub object: String,
     pub stack: Option<String>,
-    pub message: String,
+    pub message: PublicText,
     /// When the problem began at the latest, on the manager's clock.
     pub since: Option<Timestamp>,
     /// False if the problem might have started before `since`.
@@ -25,20 +25,20 @@ pub struct Alert {
     pub is_down: bool,
     /// The ID of the rule that identified the cause.
     pub cause: Option<String>,
-    pub explanation: String,
+    pub explanation: PublicText,
     /// The time and description of the last change before the problem began.
-    pub preceding_change: Option<(Timestamp, String)>,
-    pub next_steps: Vec<String>,
+    pub preceding_change: Option<(Timestamp, PublicText)>,
+    pub next_steps: Vec<PublicText>,
     /// The command for each of `next_steps`, or an empty string for a step that has none.
     #[serde(default)]
-    pub commands: Vec<String>,
+    pub commands: Vec<PublicText>,
     /// The messages of the worst problems that are grouped under this one.
-    pub related: Vec<String>,
+    pub related: Vec<PublicText>,
     /// The other services and the sites that are down, starting with the newly reported ones.
     #[serde(default)]
     pub down: Vec<String>,
     /// The last log lines of a failed task.
-    pub logs: Vec<String>,
+    pub logs: Vec<PublicText>,
 }
 
 /// How bad a problem is. An outage is worse than the other critical problems of a service.
@@ -82,7 +82,7 @@ impl Alert {
     pub(super) fn steps(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
         self.next_steps.iter().enumerate().map(|(index, step)| {
             let command = self.commands.get(index).filter(|command| !command.is_empty());
-            (step.as_str(), command.map(String::as_str))
+            (&**step, command.map(|command| &**command))
         })
     }
 }

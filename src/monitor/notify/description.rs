@@ -72,7 +72,7 @@ fn parts(notice: &Notice) -> Vec<(Priority, String)> {
     let since = alert.since.unwrap_or(notice.opened_at).format_date_time();
     let bound = if alert.is_since_exact { "" } else { " or earlier" };
     let mut parts = vec![
-        (Essential, alert.message.clone()),
+        (Essential, alert.message.to_string()),
         (Essential, format!("Started at {since}{bound}.")),
     ];
     if let Some(at) = notice.resolved_at {
@@ -104,7 +104,7 @@ fn parts(notice: &Notice) -> Vec<(Priority, String)> {
         parts.push((Cause, format!("Previously ({severity}): {}", previous.message)));
     }
     if !alert.explanation.is_empty() {
-        parts.push((Cause, alert.explanation.clone()));
+        parts.push((Cause, alert.explanation.to_string()));
     }
     if let Some((at, change)) = &alert.preceding_change {
         parts.push((Cause, format!("Changed before: {change} ({})", at.format_date_time())));
@@ -120,7 +120,7 @@ fn parts(notice: &Notice) -> Vec<(Priority, String)> {
         let text = "This problem keeps returning. It stays open until it is stable.";
         parts.push((Detail, text.to_owned()));
     }
-    let reason = crash_reason(&Vec::from_iter(alert.logs.iter().map(String::as_str)));
+    let reason = crash_reason(&Vec::from_iter(alert.logs.iter().map(|line| &**line)));
     let most_telling = reason.map_or(alert.logs.len().saturating_sub(1), |(index, _)| index);
     for (index, line) in alert.logs.iter().enumerate() {
         let priority = if index == most_telling { Cause } else { Background };

@@ -7,7 +7,9 @@ use std::{
 
 use skep_base::text::{clean, format_age, truncate_middle};
 use skep_cluster::{
-    Store, Subject, TaskId, Timestamp, sites::SiteState, spec::without_variable_values,
+    Store, Subject, TaskId, Timestamp,
+    sites::SiteState,
+    spec::{PublicText, without_variable_values},
     wiring::Site,
 };
 use skep_config::{AlertFilter, AlertSeverity, CONNECTION_RULE};
@@ -195,7 +197,7 @@ impl Observation {
             condition.awaits_logs =
                 output.is_none() && observer.is_collecting(&EvidenceKey::task_output(task));
             let lines = output.iter().flat_map(|output| &output.tail).flat_map(|tail| &tail.lines);
-            condition.alert.logs = lines.map(|(_, line)| bounded(line)).collect();
+            condition.alert.logs = lines.map(|(_, line)| public_line(store, line)).collect();
         }
     }
 
@@ -205,7 +207,11 @@ impl Observation {
         for Condition { alert, grouped, .. } in &mut self.conditions {
             let alerts = grouped.iter_mut().map(|condition| &mut condition.alert).chain([alert]);
             for command in alerts.flat_map(|alert| &mut alert.commands) {
-                target.add_options(command, connected);
+                *command = command.map(|command| {
+                    let mut command = command.to_owned();
+                    target.add_options(&mut command, connected);
+                    command
+                });
             }
         }
     }
@@ -241,9 +247,14 @@ pub fn stack_of<'a>(store: &'a Store, subject: &'a Subject) -> Option<&'a str> {
     }
 }
 
-/// Sanitizes and truncates one line of text from the cluster.
-pub(super) fn bounded(text: &str) -> String {
-    clean(&truncate_middle(&without_variable_values(text), MAX_TEXT_BYTES)).into_owned()
+/// Sanitizes and truncates a name from the cluster.
+fn bounded(text: &str) -> String {
+    clean(&truncate_middle(text, MAX_TEXT_BYTES)).into_owned()
+}
+
+/// Prepares one line of text from the cluster for a notification.
+fn public_line(store: &Store, text: &str) -> PublicText {
+    store.hidden_values().hide(&without_variable_values(text)).map(bounded)
 }
 
 /// Returns the key that identifies the alert of a problem.
@@ -328,24 +339,31 @@ fn problem_alert(store: &Store, problem: &Problem) -> Option<Alert> {
     let related = problem.related.iter().filter(|related| related.subject != problem.subject);
     let change = problem.preceding_change.as_ref();
     let steps = next_steps(store, problem).into_iter();
-    let (next_steps, commands) =
-        steps.map(|step| (bounded(&step.text()), step.command.unwrap_or_default())).unzip();
+    let (next_steps, commands) = steps
+        .map(|step| {
+            let command = store.hidden_values().hide(step.command.as_deref().unwrap_or_default());
+            (public_line(store, &step.text()), command)
+        })
+        .unzip();
     Some(Alert {
         key: alert_key(problem),
         rule: problem.rule.to_string(),
         severity,
         object: bounded(&problem.object),
         stack: stack_of(store, &problem.subject).map(bounded),
-        message: bounded(&problem.message),
+        message: public_line(store, &problem.message),
         since: problem.since.at_latest(),
         is_since_exact: problem.since.exact().is_some(),
         is_down: problem.is_service_down(),
         cause: problem.cause.map(|cause| cause.to_string()),
-        explanation: bounded(&problem.explanation),
-        preceding_change: change.map(|change| (change.at, bounded(&change.text))),
+        explanation: public_line(store, &problem.explanation),
+        preceding_change: change.map(|change| (change.at, public_line(store, &change.text))),
         next_steps,
         commands,
-        related: related.take(MAX_RELATED).map(|related| bounded(&related.message)).collect(),
+        related: related
+            .take(MAX_RELATED)
+            .map(|related| public_line(store, &related.message))
+            .collect(),
         // These two depend on the target.
         down: Vec::new(),
         logs: Vec::new(),
@@ -386,12 +404,12 @@ fn connection_condition(observer: &Observer) -> Option<Condition> {
         rule: CONNECTION_RULE.to_owned(),
         severity,
         object: "swarm".to_owned(),
-        message: bounded(&format!("skep can't read the Swarm: {reason}")),
+        message: public_line(observer.store(), &format!("skep can't read the Swarm: {reason}")),
         since,
         is_since_exact: since.is_some(),
-        explanation: "Other problems may go unnoticed, and open alerts stay open.".to_owned(),
-        next_steps: vec!["check the managers, and the network path to them".to_owned()],
-        commands: vec!["skep doctor".to_owned()],
+        explanation: "Other problems may go unnoticed, and open alerts stay open.".into(),
+        next_steps: vec!["check the managers, and the network path to them".into()],
+        commands: vec!["skep doctor".into()],
         ..Alert::default()
     };
     Some(Condition {

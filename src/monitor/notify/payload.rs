@@ -154,7 +154,7 @@ impl Message {
             ("SKEP_CLUSTER", clean(&self.cluster).into_owned()),
             ("SKEP_RULE", alert.rule.clone()),
             ("SKEP_OBJECT", alert.object.clone()),
-            ("SKEP_MESSAGE", alert.message.clone()),
+            ("SKEP_MESSAGE", alert.message.to_string()),
         ]
     }
 }

@@ -123,7 +123,7 @@ impl AlertTracker {
             match (open.observe(current, policy, now), subscribed) {
                 (Some(Change::Resolved(_)), _) if recovering.contains(key) => {}
                 (Some(Change::Resolved(at)), _) => {
-                    let remaining = condition.map(|condition| condition.alert.message.clone());
+                    let remaining = condition.map(|condition| condition.alert.message.to_string());
                     notices.push(Notice {
                         resolved_at: Some(at),
                         remaining,

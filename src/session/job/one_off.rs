@@ -255,11 +255,9 @@ fn outcome_of(task: &Task) -> JobOutcome {
 }
 
 async fn remove(context: &JobContext, name: &str, id: &ServiceId) {
-    let record = AuditRecord {
-        action: "remove".into(),
-        command: format!("docker service rm {}", shell_quote(name)),
-        fields: vec![("service", name.into()), ("service_id", id.as_str().into())],
-    };
+    let record = AuditRecord::new("remove", format!("docker service rm {}", shell_quote(name)))
+        .with("service", name)
+        .with("service_id", id.as_str());
     let remove = async {
         let result = context.manager.remove("services", id.as_str()).await;
         let target = Target::Service(id.clone());

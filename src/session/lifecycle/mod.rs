@@ -24,13 +24,16 @@ mod writes;
 
 use skep_action::{
     follow::{PlanTracker, Stop, StopCause},
+    plan::StackChange,
     plan::{
         ApprovalError, Change, Confirmation, Document, OriginalPolicy, Outcome, PlanOutline, Target,
     },
+    spec::{Mark, StackObject, hide_file_values},
 };
 use skep_cluster::{
     Store, TaskScope,
     grant::{ClusterNo, WriteGrant},
+    spec::HiddenValues,
 };
 
 pub use self::{
@@ -151,10 +154,18 @@ impl Operation {
         Some(match self.proposal.as_ref()? {
             Proposal::Change(plan) => plan.outline_for_storage(store),
             Proposal::Stack(plan) => {
-                self.stack_request()?.outline(&plan.for_storage(), rotate_hint)
+                let mut plan = plan.for_storage();
+                plan.changes.iter_mut().for_each(hide_config_values);
+                self.stack_request()?.outline(&plan, rotate_hint)
             }
             Proposal::Maintenance(plan) => plan.outline(store),
         })
+    }
+
+    /// Returns the hidden values of the specs that the current plan replaces and writes.
+    pub fn hidden_values(&self) -> HiddenValues {
+        let steps = Vec::from_iter(self.proposal.iter().flat_map(Proposal::steps));
+        HiddenValues::of_specs(steps.iter().flat_map(|step| [&step.before, &step.after]))
     }
 
     /// Returns the request if the operation concerns a whole stack, a secret or a config.
@@ -441,5 +452,15 @@ impl Operation {
             }
             _ => Ok(State::Reviewing),
         }
+    }
+}
+
+/// Applies the rule for variables to the diff of a config's content.
+fn hide_config_values(change: &mut StackChange) {
+    if change.kind != StackObject::Config {
+        return;
+    }
+    for line in change.diff_lines.iter_mut().filter(|line| line.mark != Mark::Gap) {
+        line.text = hide_file_values(&line.text);
     }
 }

@@ -354,7 +354,8 @@ impl Observer {
         if !self.store.info().id.is_empty() {
             let entries = self.store.take_unpersisted();
             if !entries.is_empty() {
-                self.commands.push(Command::Store(Record::Entries(entries)));
+                let hidden = self.store.hidden_values().clone();
+                self.commands.push(Command::Store(Record::Entries(entries, hidden)));
             }
         }
         std::mem::take(&mut self.commands)

@@ -282,7 +282,7 @@ impl Incident<'_> {
                         1 => String::new(),
                         count => format!(" ({count} times)"),
                     };
-                let text = inline_code(&self.disclosure.apply(&evidence.text));
+                let text = self.inline_code(&evidence.text);
                 let _ = writeln!(out, "- evidence: {at}{text}{repeats}");
             }
             for folded in &problem.related {
@@ -325,7 +325,7 @@ impl Incident<'_> {
         let mut page = Page::new(u16::MAX.into(), self.now);
         fill(&mut page);
         let lines = Vec::from_iter(page.lines.into_iter().map(|(_, line)| line)).join("\n");
-        textwrap::indent(&self.disclosure.apply(lines.trim_end()), "    ") + "\n\n"
+        textwrap::indent(&self.disclose(lines.trim_end()), "    ") + "\n\n"
     }
 
     /// Writes the end of the log of the task that is evidence for an open problem.
@@ -347,7 +347,7 @@ impl Incident<'_> {
             Ok(lines) => {
                 self.add_item(out, &format!("last log lines of {name}:"));
                 for (at, line) in lines {
-                    add_quote(out, *at, &truncate_message(line));
+                    self.add_quote(out, *at, &truncate_message(&self.disclose(line)));
                 }
             }
         }
@@ -367,7 +367,7 @@ impl Incident<'_> {
             let at = cause.lost_at.format_utc();
             self.add_item(out, &format!("{at} {hostname} went down: {}", cause.verdict.describe()));
             for (at, quote) in &cause.quotes {
-                add_quote(out, *at, quote);
+                self.add_quote(out, *at, quote);
             }
         }
     }
@@ -499,14 +499,26 @@ impl Incident<'_> {
     }
 
     /// Escapes untrusted text, and removes the values of variables that the report must not show.
-    fn escape(&self, text: &str) -> String {
-        escape_markdown(&self.disclosure.apply(text))
+    fn disclose(&self, text: &str) -> String {
+        match self.disclosure {
+            Disclosure::AsOnScreen => text.to_owned(),
+            Disclosure::HarmlessOnly => self.store.hidden_values().hide(text).into(),
+        }
     }
-}
 
-/// Writes a log line below the last list item.
-fn add_quote(out: &mut String, at: Timestamp, line: &str) {
-    let _ = writeln!(out, "  - {} {}", format_utc_time(at), inline_code(line));
+    fn escape(&self, text: &str) -> String {
+        escape_markdown(&self.disclose(text))
+    }
+
+    /// Formats engine output as inline code, so that it can be searched for verbatim.
+    fn inline_code(&self, text: &str) -> String {
+        format!("`{}`", clean(&self.disclose(text)).replace('`', "'"))
+    }
+
+    /// Writes a log line below the last list item.
+    fn add_quote(&self, out: &mut String, at: Timestamp, line: &str) {
+        let _ = writeln!(out, "  - {} {}", format_utc_time(at), self.inline_code(line));
+    }
 }
 
 /// Removes control characters from untrusted text and escapes Markdown syntax.
@@ -522,11 +534,6 @@ fn escape_markdown(text: &str) -> String {
         }
     }
     out
-}
-
-/// Formats engine output as inline code, so that it can be searched for verbatim.
-fn inline_code(text: &str) -> String {
-    format!("`{}`", clean(text).replace('`', "'"))
 }
 
 /// Formats the time of day. A report is passed on to people in other zones, so it uses UTC.

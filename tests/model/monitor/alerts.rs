@@ -437,8 +437,9 @@ fn message_has_the_start_time_and_commands_within_the_limit_of_discord() {
     let mut notice = sim.notices(20).remove(0);
     let message = |notices| Message { cluster: "prod".into(), notices, sent_at: NOW };
     insta::assert_snapshot!("alert_text", message(vec![notice.clone()]).body());
-    notice.alert.logs = vec!["<&>".repeat(200); 10];
-    notice.alert.related = vec!["x".repeat(600); 5];
+    let public = |text: &str| skep::cluster::spec::HiddenValues::default().hide(text);
+    notice.alert.logs = vec![public(&"<&>".repeat(200)); 10];
+    notice.alert.related = vec![public(&"x".repeat(600)); 5];
     for count in [1, 5, 500] {
         let json = message(vec![notice.clone(); count]).slack_json();
         let text = json["text"].as_str().unwrap();
@@ -496,7 +497,7 @@ fn alerts_stored_by_the_release_load_whole_and_resolve() {
     let message = Message { cluster: "prod".into(), notices: undelivered.clone(), sent_at: NOW };
     assert_eq!(
         message.webhook_json()["alerts"][0]["next_steps"][0],
-        undelivered[0].alert.next_steps[0]
+        *undelivered[0].alert.next_steps[0]
     );
     let mut sim = Simulation { tracker: working.alerts.clone(), ..webhook() };
     let keys = old[0]["alerts"]["open"].as_object().unwrap().keys();

@@ -113,7 +113,7 @@ fn stored_for(dir: &Path, retention: Retention, days: &[i64]) -> (Vec<i64>, Vec<
             who: None,
             state: None,
         };
-        history.append("s", &[entry], NOW).unwrap();
+        history.append("s", &[entry], &Default::default(), NOW).unwrap();
     }
     let loaded = history.load("s", NOW);
     (loaded.entries.iter().map(|entry| entry.text.parse().unwrap()).collect(), loaded.coverage)

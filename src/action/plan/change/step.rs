@@ -1,6 +1,7 @@
 //! The planned write to one object.
 
 use serde_json::Value;
+use skep_cluster::spec::HiddenValues;
 use skep_cluster::{Store, scheduling::EvictionImpact, spec::same_spec};
 
 use super::Change;
@@ -60,6 +61,11 @@ impl Step {
     /// Returns the `docker` command with only the values that are known to be harmless.
     pub fn stored_command(&self) -> String {
         self.private_values.hide_in_command(&self.command, &self.before, &self.after)
+    }
+
+    /// Returns the values that stored text about this step must not repeat.
+    pub fn hidden_values(&self) -> HiddenValues {
+        self.private_values.with_specs(&self.before, &self.after)
     }
 
     /// Removes the values that are not known to be harmless. The step can then only be shown.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use skep_cluster::{
     NodeId, ServiceId, Store, Task, TaskId, TaskState,
     grant::{ClusterNo, ShellGrant},
+    spec::HiddenValues,
 };
 
 use crate::{
@@ -78,6 +79,8 @@ pub struct ShellPlan {
     pub debug_image: Option<String>,
     /// Whether there are other images to try if the debug image has no shell.
     has_fallback_images: bool,
+    /// The values that the audit file must not repeat, even if the command has them.
+    pub(crate) hidden: HiddenValues,
     pub confirm: ConfirmMode,
 }
 
@@ -139,6 +142,7 @@ impl ShellPlan {
             command,
             debug_image: None,
             has_fallback_images: false,
+            hidden: store.hidden_values().clone(),
             confirm: ConfirmMode::Yes,
         })
     }

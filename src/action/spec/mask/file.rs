@@ -1,6 +1,8 @@
 //! Masks the secrets in a configuration file of any format.
 
-use skep_cluster::{SECRET_PLACEHOLDER, logs::mask_credentials, looks_secret};
+use skep_cluster::{
+    SECRET_PLACEHOLDER, is_harmless_variable, logs::mask_credentials, looks_secret,
+};
 
 use super::mask_text;
 
@@ -55,6 +57,34 @@ pub fn mask_file(content: &str) -> Vec<String> {
         lines.push(mask_within(visible) + SECRET_PLACEHOLDER);
     }
     lines
+}
+
+/// Applies the rule for variables to one line of a file. The name of a setting remains, and its
+/// value only if that is known to be harmless.
+pub fn hide_file_values(line: &str) -> String {
+    let is_syntax = |c: char| c.is_whitespace() || "{}[]<>()/,;|-#\"'".contains(c);
+    let text = line.trim_start_matches(is_syntax);
+    let (name, after_name) = text.split_at(text.find(|c| !is_in_name(c)).unwrap_or(text.len()));
+    let rest = after_name.trim_start_matches(ASSIGNMENT);
+    let value = rest.trim_end_matches(is_syntax);
+
+    // A word by itself can be a password, and so can Base64 with its padding.
+    let opens_block = after_name.trim_end().ends_with([':', '{', '[']);
+    let has_value = rest.len() < after_name.len() && !value.is_empty();
+    let is_name = is_setting_name(name) && (has_value || opens_block);
+    if text.is_empty() || is_name && is_harmless_variable(name, value) {
+        return line.to_owned();
+    }
+    let hidden = if is_name { rest } else { text };
+    let start = line[..line.len() - hidden.len()].trim_end_matches(['"', '\'']);
+    format!("{start}{SECRET_PLACEHOLDER}")
+}
+
+/// Returns false for a word that can be a token, as in a file that maps tokens to users.
+fn is_setting_name(word: &str) -> bool {
+    const MAX_DIGITS: usize = 2;
+    let digits = word.bytes().filter(u8::is_ascii_digit).count();
+    word.starts_with(char::is_alphabetic) && digits <= MAX_DIGITS && !looks_secret("", word)
 }
 
 /// Returns true if `line` ends after the name of a secret, whose value follows on other lines.
@@ -170,6 +200,23 @@ mod tests {
         ] {
             let masked = mask_file(content).join("\n");
             assert!(!masked.contains("hunter2"), "{masked}");
+        }
+    }
+
+    #[test]
+    fn stored_line_has_only_names_and_harmless_values() {
+        for (line, shown) in [
+            ("  - kennwort: plum", "  - kennwort: <hidden>"),
+            ("  \"hook\": \"https://a.example/plum\",", "  \"hook\": <hidden>"),
+            ("user default on >plum ~* +@all", "user <hidden>"),
+            ("<pin>4839</pin>", "<<hidden>"),
+            ("  - winter-harbor", "  - <hidden>"),
+            ("cGx1bQ==", "<hidden>"),
+        ] {
+            assert_eq!(hide_file_values(line), shown);
+        }
+        for harmless in ["receivers:", "server {", "  }", "", "log_level: debug", "port 6379;"] {
+            assert_eq!(hide_file_values(harmless), harmless);
         }
     }
 

@@ -7,16 +7,13 @@ mod private;
 
 use serde_json::{Map, Value};
 use skep_base::text::shell_quote;
-use skep_cluster::{SECRET_PLACEHOLDER, looks_secret};
+use skep_cluster::{COMMAND_FIELDS, SECRET_PLACEHOLDER, looks_secret};
 
 use self::clients::ClientArguments;
 pub use self::{
-    file::mask_file,
+    file::{hide_file_values, mask_file},
     private::{PLACEHOLDER_HINT, PrivateValues},
 };
-
-/// The fields of services, tasks and containers that hold the words of a command.
-const COMMAND_FIELDS: [&str; 5] = ["Args", "Command", "Test", "Cmd", "Entrypoint"];
 
 /// A callback that returns the placeholder for a secret.
 type MaskFn<'a> = &'a mut dyn FnMut(&str) -> String;

@@ -14,6 +14,7 @@ use skep_config::FailOn;
 use skep_engine::connect::ClusterTarget;
 
 use super::{NOT_APPLIED, plan_text, print_plan};
+use crate::shared::disclosure::disclosed_text;
 use crate::shared::{
     args::ConfirmArgs,
     error::{FAILED, WithExitCode},
@@ -75,7 +76,8 @@ impl Reviewer {
         let printed = match self.output {
             PlanOutput::Stdout => print_plan(outline),
             PlanOutput::Stderr => {
-                write!(std::io::stderr(), "{}", plan_text(outline)).map_err(Into::into)
+                let text = disclosed_text(&std::io::stderr(), &plan_text(outline));
+                write!(std::io::stderr(), "{text}").map_err(Into::into)
             }
             PlanOutput::Hidden => Ok(()),
         };

@@ -400,6 +400,8 @@ pub(crate) fn read_sources(cx: &CommandContext<'_>, timeout: Duration) -> ReadSo
 
 /// Returns the outline of the operation's plan, with the values that standard output may show.
 pub(crate) fn printable_outline(operation: &Operation, store: &Store) -> Option<PlanOutline> {
+    disclosure::hide_from_output(store.hidden_values());
+    disclosure::hide_from_output(&operation.hidden_values());
     match disclosure::for_stream(&std::io::stdout()) {
         Disclosure::AsOnScreen => operation.outline(store, ROTATE_HINT),
         Disclosure::HarmlessOnly => operation.outline_for_storage(store, ROTATE_HINT),

@@ -20,7 +20,7 @@ use skep_session::{
 };
 
 use crate::shared::{
-    disclosure::disclosed_text,
+    disclosure::hide_from_output,
     output::{print, print_error, print_notices},
 };
 
@@ -79,7 +79,8 @@ impl ProgressView for ProgressLog {
         }
     }
 
-    fn update(&mut self, runner: &Runner, _: &Store) {
+    fn update(&mut self, runner: &Runner, store: &Store) {
+        hide_from_output(store.hidden_values());
         for title in runner.late_writes().map(step_title) {
             if !self.late.contains(&title) {
                 self.print_line(&format!(
@@ -248,7 +249,7 @@ impl ProgressLog {
 
     /// Prints a line. The operation continues if printing fails, for example on a full disk.
     pub fn print_line(&mut self, line: &str) {
-        if let Err(error) = print(&format!("{}\n", clean(&disclosed_text(line))))
+        if let Err(error) = print(&format!("{}\n", clean(line)))
             && !std::mem::replace(&mut self.has_print_failed, true)
         {
             print_error(&error);

@@ -192,7 +192,7 @@ fn plan_exec_all(
     if shells.is_empty() {
         return Err(TaskRefusal::NoRunningTasks { service: service.name.to_string() });
     }
-    let command = mask_command(command);
+    let command = String::from(store.hidden_values().hide(&mask_command(command)));
     let tasks = name_list(shells.iter().map(|shell| shell.name.as_str()));
     Ok(TaskPlan {
         cluster,

@@ -77,7 +77,7 @@ pub(super) fn plan(
         [] => "the image's, if it has one".to_owned(),
         words => mask_command(words),
     };
-    let command = mask_command(command);
+    let command = String::from(store.hidden_values().hide(&mask_command(command)));
     details.splice(0..0, [("command", command.clone()), ("entrypoint", entrypoint)]);
     Ok(TaskPlan {
         cluster,
