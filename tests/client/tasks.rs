@@ -154,6 +154,42 @@ async fn cp_follows_the_path_rules_of_docker_in_both_directions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn cp_delivers_the_content_of_a_secret_or_leaves_the_local_file_alone() {
+    let (demo, dir) = serve("calm", &[]);
+    let key = dir.path().join("shop_db_password");
+    fs::write(&key, "local").unwrap();
+    let local = dir.path().display();
+    let direct = host(&demo);
+    let update = "service update shop_worker --constraint-add node.hostname==mgr-1 --yes";
+    for line in [
+        update.to_owned(),
+        format!("cp shop_worker.1:/run/secrets {local}/all --yes"),
+        format!("cp shop_worker.1:/run/secrets/shop_db_password {local}/single --yes"),
+    ] {
+        let (code, _, err) = skep_at(&direct, &line).await;
+        assert_eq!(code, 0, "{line}: {err}");
+    }
+    for name in ["all/shop_db_password", "single"] {
+        let content = fs::read_to_string(dir.path().join(name)).unwrap();
+        assert_eq!(content, "simulated content of shop_db_password\n");
+    }
+    let upload = format!("cp {local}/shop_db_password shop_worker.1:/run/secrets --yes");
+    assert_eq!(skep_at(&direct, &upload).await.0, 1);
+
+    let proxy = MockProxy::new(demo.socket());
+    proxy.deny(&["/exec"]);
+    let without_exec = proxy.endpoint().to_string();
+    for (source, expected) in
+        [("/run/secrets/shop_db_password", 1), ("/run/secrets/.", 1), ("/etc/hosts", 0)]
+    {
+        let line = format!("cp shop_worker.1:{source} {local} --yes");
+        let (code, _, err) = skep_at(&without_exec, &line).await;
+        assert_eq!(code, expected, "{line}: {err}");
+        assert_eq!(fs::read_to_string(&key).unwrap(), "local");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn run_takes_over_the_terminal_of_the_ui_and_returns_it() {
     let (demo, _dir) = serve("calm", &[]);
     let mut tui = Tui::start(80, 24, &["-H", &host(&demo)]);

@@ -9,7 +9,12 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
-use super::{SimContainer, files::files_of, helper, logs::encode_frame};
+use super::{
+    SimContainer,
+    files::{files_of, mounted_files},
+    helper,
+    logs::encode_frame,
+};
 use crate::{
     http::response::{ApiError, ApiResult, api_error, build_response, ok},
     sim::{ExecResult, Files, Sim},
@@ -62,7 +67,11 @@ pub(crate) fn create(sim: &mut Sim, node: &str, container: &str, body: &[u8]) ->
         (None, ["sh", "-c", _, "connection", host, port, ..]) => {
             Some(Ok(helper::test_connection(sim, host, port)))
         }
-        _ => run(&command, &found.env, files_of(sim, node, container)?),
+        _ => {
+            let mut files = files_of(sim, node, container)?.clone();
+            files.extend(mounted_files(sim, node, container));
+            run(&command, &found.env, &files)
+        }
     };
     let output = output.ok_or_else(|| {
         api_error(501, "demo containers can run only cat, echo, env, hostname and ls")

@@ -31,6 +31,7 @@ pub(super) fn files_of<'s>(
     }
     let number = sim.task_with_container(node, container);
     number.ok_or_else(|| api_error(404, format!("No such container: {container}")))?;
+    let mounted = mounted_files(sim, node, container);
     Ok(sim.files.entry(container.to_owned()).or_insert_with(|| {
         let hostname = format!("{}\n", container.get(..12).unwrap_or(container));
         let files = [
@@ -40,8 +41,30 @@ pub(super) fn files_of<'s>(
             ("/etc/hosts", Some(b"127.0.0.1\tlocalhost\n".to_vec())),
             ("/tmp", None),
         ];
-        files.into_iter().map(|(path, data)| (path.into(), data)).collect::<BTreeMap<_, _>>()
+        let mut files: Files = files.into_iter().map(|(path, data)| (path.into(), data)).collect();
+        // An archive has an empty file in place of each secret and config.
+        for path in mounted.into_keys() {
+            files.extend(path.ancestors().skip(1).map(|directory| (directory.to_owned(), None)));
+            files.insert(path, Some(Vec::new()));
+        }
+        files
     }))
+}
+
+/// Returns the secrets and configs of a container, as its processes see them.
+pub(super) fn mounted_files(sim: &Sim, node: &str, container: &str) -> Files {
+    let mut files = BTreeMap::new();
+    let task = sim.task_with_container(node, container).map(|number| &sim.tasks[&number]);
+    let Some(service) = task.and_then(|task| sim.services.get(&task.service)) else { return files };
+    for (field, directory) in [("Secrets", "/run/secrets"), ("Configs", "/")] {
+        let references = service.spec["TaskTemplate"]["ContainerSpec"][field].as_array();
+        for name in references.into_iter().flatten().filter_map(|own| own["File"]["Name"].as_str())
+        {
+            let content = format!("simulated content of {name}\n");
+            files.insert(Path::new(directory).join(name), Some(content.into_bytes()));
+        }
+    }
+    files
 }
 
 fn not_found(path: &str, container: &str) -> ApiError {

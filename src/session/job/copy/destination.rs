@@ -41,9 +41,22 @@ async fn open_existing(
 }
 
 /// Resolves the symbolic links in `path`, as far as it exists.
-async fn resolve(engine: &Engine, copy: &FileCopy, path: &RemotePath) -> Result<RemotePath> {
-    let mut resolved = RemotePath::new("/");
-    for name in path.as_str().split('/').filter(|name| !name.is_empty()) {
+pub(super) async fn resolve(
+    engine: &Engine,
+    copy: &FileCopy,
+    path: &RemotePath,
+) -> Result<RemotePath> {
+    resolve_below(engine, copy, RemotePath::new("/"), path.as_str()).await
+}
+
+/// Like [`resolve`], for a `path` in a directory that is already `resolved`.
+pub(super) async fn resolve_below(
+    engine: &Engine,
+    copy: &FileCopy,
+    mut resolved: RemotePath,
+    path: &str,
+) -> Result<RemotePath> {
+    for name in path.split('/').filter(|name| !name.is_empty()) {
         resolved = resolved.join(Path::new(name));
         let archive = open_existing(engine, copy, &resolved).await?;
         if let Some(link) = archive.filter(|archive| !archive.stat.link_target.is_empty()) {

@@ -1,6 +1,7 @@
 //! Copies files between the local file system and a task's container.
 
 mod destination;
+mod mounted_files;
 mod pack;
 pub mod unpack;
 
@@ -24,7 +25,7 @@ use tokio::{sync::mpsc, task::spawn_blocking};
 use self::{
     destination::{read_owners, reject_tmpfs},
     pack::Manifest,
-    unpack::{ChunkReader, Staging},
+    unpack::{ChunkReader, Staging, Unpacked},
 };
 use super::context::JobContext;
 use crate::job::{CopyProgress, JobOutcome};
@@ -40,7 +41,7 @@ pub(super) struct Copied {
     pub bytes: u64,
     /// The number of devices, sockets and pipes that were left out.
     pub skipped: usize,
-    /// The mount points whose files are missing from a download.
+    /// What is missing from a download, each with the reason.
     omitted: Vec<String>,
 }
 
@@ -64,11 +65,7 @@ pub(super) async fn run(context: &JobContext, copy: &FileCopy) -> JobOutcome {
             if omitted.is_empty() {
                 return JobOutcome::Done(copied);
             }
-            JobOutcome::Partial(format!(
-                "{copied}, but not the files in {}. Docker can't copy from a tmpfs. Use 'skep exec \
-                 TASK -- tar'",
-                omitted.join(", ")
-            ))
+            JobOutcome::Partial(format!("{copied}, but not {}", omitted.join(", or ")))
         }
         Err(error) => {
             let is_partial = error.downcast_ref::<PartialUpload>().is_some();
@@ -124,6 +121,8 @@ async fn download(context: &JobContext, engine: &Engine, copy: &FileCopy) -> Res
     let itself = [PathBuf::new()];
     let checked = context.unless_canceled(reject_tmpfs(engine, copy, &copy.remote, &itself)).await;
     checked.ok_or(Interrupted)??;
+    let mounted = read_mounted_files(engine, copy);
+    let mounted = context.unless_canceled(mounted).await.ok_or(Interrupted)??;
     let opened = context.unless_canceled(open(engine, copy)).await.ok_or(Interrupted)?;
     let (source, archive) = opened?;
     let ((_, name), (_, root)) =
@@ -138,9 +137,47 @@ async fn download(context: &JobContext, engine: &Engine, copy: &FileCopy) -> Res
         needs_directory: copy.needs_directory,
     };
     let target = local.target(name, is_directory)?;
-    let copied = save_archive(context, archive, root, &target).await?;
-    let omitted = copy.mounts.tmpfs_below(&source).map(|mount| mount.as_str().to_owned()).collect();
-    Ok(Copied { omitted, ..copied })
+    let mut unpacked = unpack_archive(context, archive, root, &target).await?;
+
+    let mut omitted = Vec::new();
+    for MountedFile { path, relative, content } in mounted {
+        if copy.mounts.tmpfs_of(&path).is_some() {
+            continue;
+        }
+        unpacked.replace_file(&relative, content.as_deref().ok()).context("nothing was copied")?;
+        if let Err(reason) = content {
+            let path = path.as_str();
+            if !is_directory {
+                bail!("can't copy the secret or config {path}: {reason}");
+            }
+            omitted.push(format!("the secret or config {path} ({reason})"));
+        }
+    }
+    let tmpfs = Vec::from_iter(copy.mounts.tmpfs_below(&source).map(RemotePath::as_str));
+    if !tmpfs.is_empty() {
+        omitted.push(format!(
+            "the files in {}. Docker can't copy from a tmpfs. Use 'skep exec TASK -- tar'",
+            tmpfs.join(", ")
+        ));
+    }
+    Ok(Copied { omitted, ..install(unpacked).await? })
+}
+
+/// A secret or a config that is part of a download.
+struct MountedFile {
+    path: RemotePath,
+    /// The path below the root of the download.
+    relative: PathBuf,
+    content: Result<Vec<u8>>,
+}
+
+async fn read_mounted_files(engine: &Engine, copy: &FileCopy) -> Result<Vec<MountedFile>> {
+    let mut files = Vec::new();
+    for (path, relative) in mounted_files::find_below(engine, copy, &copy.remote).await? {
+        let content = mounted_files::read(engine, copy, &path).await;
+        files.push(MountedFile { path, relative, content });
+    }
+    Ok(files)
 }
 
 /// Downloads `archive`, whose only top-level entry is `root`, and stores that entry as `target`.
@@ -150,14 +187,25 @@ pub(super) async fn save_archive(
     root: &str,
     target: &Path,
 ) -> Result<Copied> {
+    install(unpack_archive(context, archive, root, target).await?).await
+}
+
+async fn unpack_archive(
+    context: &JobContext,
+    archive: ArchiveStream,
+    root: &str,
+    target: &Path,
+) -> Result<Unpacked> {
     let staging =
         Staging::new(target).with_context(|| format!("can't write to {}", target.display()))?;
     let root = root.to_owned();
     let total = (!archive.stat.is_directory()).then_some(archive.stat.size);
     let unpacked =
         read_archive(context, archive, total, move |reader| staging.unpack(reader, &root));
-    let unpacked = unpacked.await?.context("nothing was copied")?;
+    unpacked.await?.context("nothing was copied")
+}
 
+async fn install(unpacked: Unpacked) -> Result<Copied> {
     let copied = Copied { bytes: unpacked.bytes, skipped: unpacked.skipped, omitted: Vec::new() };
     spawn_blocking(move || unpacked.install()).await?.context("the copy is incomplete")?;
     Ok(copied)
@@ -222,6 +270,10 @@ async fn upload(context: &JobContext, engine: &Engine, copy: &FileCopy) -> Resul
     let names = manifest.names(&root);
     let inspect = async {
         reject_tmpfs(engine, copy, &directory, &names).await?;
+        let mounted = mounted_files::find_below(engine, copy, &directory).await?;
+        if let Some((file, _)) = mounted.iter().find(|(_, relative)| names.contains(relative)) {
+            bail!("{} is a secret or a config, which can't be overwritten", file.as_str());
+        }
         read_owners(engine, copy, &directory, &names).await
     };
     let owners = context.unless_canceled(inspect).await.ok_or(Interrupted)??;

@@ -5,8 +5,8 @@
 
 use std::{
     fs::{self, Permissions},
-    io::{self, Read},
-    os::unix::fs::PermissionsExt,
+    io::{self, Read, Write},
+    os::unix::fs::{OpenOptionsExt, PermissionsExt},
     path::{Component, Path, PathBuf},
 };
 
@@ -101,6 +101,27 @@ impl Staging {
 }
 
 impl Unpacked {
+    /// Removes the file at `relative` to the root, and creates a private one if there is `content`.
+    ///
+    /// # Errors
+    /// Fails if the archive has no directory for the file.
+    pub fn replace_file(&mut self, relative: &Path, content: Option<&[u8]>) -> io::Result<()> {
+        let path = PathBuf::from_iter(self.root.components().chain(relative.components()));
+        let mut directories =
+            path.ancestors().skip(1).take_while(|dir| dir.starts_with(&self.root));
+        if !directories.all(is_real_directory) {
+            return Err(unsafe_entry(relative));
+        }
+        if let Ok(placeholder) = path.symlink_metadata() {
+            self.bytes = self.bytes.saturating_sub(placeholder.len());
+            fs::remove_file(&path)?;
+        }
+
+        let Some(content) = content else { return Ok(()) };
+        self.bytes += content.len() as u64;
+        fs::File::options().write(true).create_new(true).mode(0o600).open(path)?.write_all(content)
+    }
+
     /// Moves the files to the target, merging them into directories that already exist.
     ///
     /// # Errors

@@ -1,7 +1,8 @@
 //! Plans a copy between the local file system and a task's container.
 
+use serde_json::Value;
 use skep_base::text::{shell_quote, truncate_message};
-use skep_cluster::{Store, grant::ClusterNo};
+use skep_cluster::{Store, TaskSpec, grant::ClusterNo, spec::select};
 
 use super::{
     operation::{CopyDirection, FileCopy, MountPoints, RemotePath, TaskOperation},
@@ -17,6 +18,22 @@ pub(super) const MAX_PATH_LEN: usize = 4096;
 fn split_remote(argument: &str) -> Option<(&str, &str)> {
     let (task, path) = argument.split_once(':')?;
     (!task.is_empty() && !task.contains('/') && !task.starts_with('.')).then_some((task, path))
+}
+
+/// Returns the paths at which a task has its secrets and configs.
+fn mounted_files(spec: &TaskSpec) -> Vec<RemotePath> {
+    let spec: Value = serde_json::from_str(&spec.json).unwrap_or_default();
+    let mut files = Vec::new();
+    for (names, directory) in [
+        ("ContainerSpec.Secrets.*.File.Name", "/run/secrets"),
+        ("ContainerSpec.Configs.*.File.Name", "/"),
+    ] {
+        for name in select(&spec, names).into_iter().filter_map(Value::as_str) {
+            let directory = if name.starts_with('/') { "/" } else { directory };
+            files.push(RemotePath::new(&format!("{directory}/{name}")));
+        }
+    }
+    files
 }
 
 pub(super) fn plan(
@@ -87,6 +104,7 @@ pub(super) fn plan(
             is_contents_only: from == "." || from.ends_with("/."),
             needs_directory: to.ends_with('/') || to.ends_with("/."),
             mounts,
+            mounted_files: mounted_files(&task.spec),
         }),
     })
 }

@@ -88,6 +88,8 @@ pub struct FileCopy {
     /// True if the destination ends in a slash, so that it can't name a file.
     pub needs_directory: bool,
     pub mounts: MountPoints,
+    /// The paths of the task's secrets and configs.
+    pub mounted_files: Vec<RemotePath>,
 }
 
 /// The mount points of a container, each with a flag that is true for a tmpfs. The engine copies
