@@ -284,10 +284,7 @@ async fn truncated_log_is_followed_without_another_request_for_its_tail() {
     let tasks: Vec<serde_json::Value> = serde_json::from_str(&tasks).unwrap();
     let task = tasks.iter().find_map(|own| own["Labels"]["com.docker.swarm.task.id"].as_str());
     let engine = Engine::new(Connector::new(Endpoint::Unix(demo.socket().to_owned())));
-    let tail_requests = || {
-        let requests = demo.requests().into_iter();
-        requests.filter(|line| line.contains("/logs") && !line.contains("tail=all")).count()
-    };
+    let log_requests = || demo.requests().iter().filter(|line| line.contains("/logs")).count();
 
     let mut counts = Vec::new();
     for _ in 0..2 {
@@ -298,9 +295,9 @@ async fn truncated_log_is_followed_without_another_request_for_its_tail() {
             lines += batch.len();
         }
         assert!(stream.is_truncated() && lines == 2, "{lines}");
-        counts.push(tail_requests());
+        counts.push(log_requests());
     }
-    assert!(counts[0] > 0 && counts[0] == counts[1], "{counts:?}");
+    assert_eq!(counts[1] - counts[0], 1, "only the whole file should be requested again");
 }
 
 #[tokio::test(flavor = "multi_thread")]

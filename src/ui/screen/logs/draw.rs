@@ -67,7 +67,7 @@ pub(crate) fn draw_body(
     frame: &mut Frame<'_>,
     inner: Rect,
 ) {
-    let errors = read_errors(cluster, log);
+    let errors = error_lines(cluster, log);
     let error_rows = errors.len().min(3).min(inner.height as usize / 3);
     let height = (inner.height as usize).saturating_sub(error_rows);
     let renderer = LineRenderer::new(cluster, log, inner.width.into());
@@ -116,7 +116,7 @@ pub(crate) fn draw_body(
             }
         }
     }
-    for (row, (task, reason)) in errors.iter().take(error_rows).enumerate() {
+    for (row, (subject, reason)) in errors.iter().take(error_rows).enumerate() {
         let y = inner.bottom() - error_rows as u16 + row as u16;
         let more = errors.len().saturating_sub(error_rows);
         let more = if more > 0 && row + 1 == error_rows {
@@ -124,7 +124,7 @@ pub(crate) fn draw_body(
         } else {
             String::new()
         };
-        let message = format!(" cannot read {task}{more}: {}", text::clean(reason));
+        let message = format!(" {subject}{more}: {}", text::clean(reason));
         let names = &cluster.model.names;
         let message = names.without_prefixes(&names.in_message(&message));
         let rect = Rect { y, height: 1, ..inner };
@@ -142,6 +142,21 @@ fn wider_search_hint(cluster: &Cluster, log: &LogPane) -> String {
         return String::new();
     }
     format!(". Press {} to search all services.", cluster.key_hint(ActionKind::OpenMoreLogs))
+}
+
+/// Returns the subject and the reason of each warning below the lines.
+fn error_lines(cluster: &Cluster, log: &LogPane) -> Vec<(String, String)> {
+    let unreadable = read_errors(cluster, log).into_iter();
+    let mut lines =
+        Vec::from_iter(unreadable.map(|(task, reason)| (format!("cannot read {task}"), reason)));
+    for (source, error) in log.followed.errors() {
+        let is_followed = log.tasks.iter().any(|followed| followed.source == *source);
+        if is_followed && matches!(error, SourceError::Truncated(_)) {
+            lines.push((name(log, source), error.to_string()));
+        }
+    }
+    lines.shared_sort_by(|a, b| a.0.cmp(&b.0));
+    lines
 }
 
 /// Returns the name of each task whose log can't be read, with the reason.
@@ -171,7 +186,8 @@ fn read_errors(cluster: &Cluster, log: &LogPane) -> Vec<(String, String)> {
         let is_gone = task.task().is_some_and(|id| store.task(id).is_none());
         // Nothing clears the error of a log that is no longer read.
         let is_followed = log.tasks.iter().any(|followed| followed.source == **task);
-        is_followed && !(is_gone && matches!(error, SourceError::NotFound(_)))
+        let is_readable = matches!(error, SourceError::Truncated(_));
+        is_followed && !is_readable && !(is_gone && matches!(error, SourceError::NotFound(_)))
     });
     errors.extend(troubles.map(|(task, error)| (name(log, task), error.to_string())));
     errors.shared_sort_by(|a, b| a.0.cmp(&b.0));
