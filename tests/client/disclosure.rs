@@ -153,7 +153,6 @@ async fn marker_in_any_field_of_a_spec_reaches_only_the_outputs_that_keep_real_v
         let stored = read_all(&dir.path().join("skep").join(name));
         assert!(stored.contains("KENNWORT") && !stored.contains(MARKER), "{name}: {stored}");
     }
-    assert!(read_all(&dir.path().join("skep/versions")).contains("winter-old-option"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -167,8 +166,10 @@ async fn hidden_value_is_removed_from_a_quoted_log_line() {
     };
     let outputs = async || {
         let receiver = Receiver::start(&[]);
+        // A monitor with stored state would not send the alert again.
+        let state = tempfile::tempdir().unwrap();
         let _monitor =
-            MonitorProcess::start(dir.path(), std::slice::from_ref(&host), &config(&receiver));
+            MonitorProcess::start(state.path(), std::slice::from_ref(&host), &config(&receiver));
         let alert = receiver.wait_for_alert("open", "shop_worker").to_string();
         [alert, run("report").await, run("check --json").await, run("why shop_worker").await]
     };

@@ -31,6 +31,9 @@ const NAME_SETTINGS: [&str; 9] =
 /// The short options with which most clients take a user, a host or a database.
 const NAME_OPTIONS: [&str; 4] = ["u", "U", "h", "d"];
 
+/// The short options with which most clients take a password.
+const PASSWORD_OPTIONS: [&str; 3] = ["p", "P", "a"];
+
 /// The free text of one or more specs.
 #[derive(Default)]
 pub struct SpecSettings<'v> {
@@ -113,10 +116,12 @@ impl<'v> SpecSettings<'v> {
         let may_be_program = usize::from(field == "Args" && !has_entrypoint);
         let program_len = program_len(field, words, has_entrypoint).max(may_be_program);
         for (index, argument) in parse_arguments(words.iter().copied()).into_iter().enumerate() {
-            if argument.value.contains(char::is_whitespace) {
+            // The value of a long option can be a passphrase.
+            let is_script =
+                argument.value.contains(char::is_whitespace) && !has_long_name(argument);
+            if is_script {
                 self.add_script(argument.value);
-            }
-            if index >= program_len || !argument.name.is_empty() {
+            } else if index >= program_len || !argument.name.is_empty() {
                 self.add_argument(argument);
             }
         }
@@ -125,10 +130,11 @@ impl<'v> SpecSettings<'v> {
     /// Adds the values of a script's options and variables. Its other words are often messages.
     fn add_script(&mut self, script: &'v str) {
         let words = script.split_whitespace().map(|word| word.trim_matches(['"', '\'', ';']));
-        for Argument { name, value } in parse_arguments(words) {
-            let value = value.trim_start_matches(['"', '\'']);
-            if !name.is_empty() {
-                self.add_argument(Argument { name, value });
+        for argument in parse_arguments(words) {
+            let Argument { name, value } = argument;
+            let is_known = PASSWORD_OPTIONS.contains(&name) || NAME_OPTIONS.contains(&name);
+            if is_known || has_long_name(argument) {
+                self.add_argument(Argument { name, value: value.trim_start_matches(['"', '\'']) });
             }
         }
     }
@@ -140,6 +146,12 @@ impl<'v> SpecSettings<'v> {
             self.add_setting(name, value);
         }
     }
+}
+
+/// Returns false for a positional argument, and for one that follows an option such as `-ec`.
+fn has_long_name(argument: Argument<'_>) -> bool {
+    argument.name.len() > 3
+        || argument.name.len() > 1 && !argument.name.contains(char::is_lowercase)
 }
 
 fn is_name_setting(setting: &str) -> bool {

@@ -312,13 +312,14 @@ mod tests {
             "Image": "postgres:16-alpine",
             "Env": ["PASSWORD=postgres", "FLAVOR=16-alpine", "ROLE=worker", "PROVIDER=docker",
                 "UPSTREAM=api:8080", "DATA=/var/lib/data", "DB_USER=shop_app", "WAIT=10000"],
-            "Args": ["no-such-program", "sh", "-c", "echo cannot-connect to db"],
+            "Args": ["no-such-program", "sh", "-c", "set -e; cannot-connect to db"],
+            "Healthcheck": { "Test": ["CMD-SHELL", "exit 5"] },
         }));
         for text in [
             "image 'postgres:16-alpine' is missing on a worker with node.role==worker",
             "/var/lib/docker and /var/lib/data are full after 10000 writes",
             "api:8080 rejects \"shop_app\"",
-            "exec: \"no-such-program\": not found, cannot-connect",
+            "exec: \"no-such-program\": not found, cannot-connect, exit 5",
         ] {
             assert_eq!(&*hidden.hide(text), text);
         }
