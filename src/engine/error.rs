@@ -78,6 +78,9 @@ pub enum EngineError {
     /// The engine can't load its Swarm certificate.
     #[error("{endpoint}: {}. {} ({message})", .fault.summary(), .fault.advice())]
     SwarmCertificate { endpoint: String, fault: super::CertificateFault, message: String },
+    /// The engine's Swarm component has stopped, as after damage to a manager's Raft log.
+    #[error("{endpoint}: Swarm has failed on this node: {message}")]
+    SwarmFailed { endpoint: String, message: String },
     /// The manager can't reach a majority of the managers.
     #[error(
         "{endpoint}: no quorum: {}. If the other managers have a leader, this one is cut off. \
@@ -134,6 +137,14 @@ pub enum EngineError {
     /// A log stream ended with an error message from the engine.
     #[error("{message}")]
     LogStream { message: String },
+    /// A log is too expensive to follow, or to read repeatedly.
+    #[error(
+        "the log file was truncated, so Docker can't follow it or find its end. Replace the task \
+         to repair it"
+    )]
+    LogTruncated,
+    #[error("the node responds, but takes too long to search the log")]
+    LogTooSlow,
     /// The request was blocked because the connection is read-only.
     #[error("read-only: {method} {path} was not sent")]
     ReadOnly { method: String, path: String },
@@ -184,6 +195,8 @@ impl EngineError {
                 | Self::TooLarge { .. }
                 | Self::Api { .. }
                 | Self::LogStream { .. }
+                | Self::LogTruncated
+                | Self::LogTooSlow
                 | Self::ReadOnly { .. }
         )
     }
@@ -227,12 +240,15 @@ impl EngineError {
             | Self::Worker { .. }
             | Self::Locked { .. }
             | Self::SwarmCertificate { .. }
+            | Self::SwarmFailed { .. }
             | Self::TooOld { .. }
             | Self::TooNew { .. }
             | Self::NotFound { .. }
             | Self::Forbidden { .. }
             | Self::AllForbidden { .. }
             | Self::LogStream { .. }
+            | Self::LogTruncated
+            | Self::LogTooSlow
             | Self::ReadOnly { .. }
             | Self::OutOfSequence => false,
         }
