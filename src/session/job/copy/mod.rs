@@ -16,7 +16,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
-use skep_action::plan::task::{CopyDirection, FileCopy, RemotePath};
+use skep_action::plan::task::{CopyDirection, FileCopy, RemotePath, TaskRefusal};
 use skep_base::text::{format_bytes, pluralize};
 use skep_cluster::AuditResult;
 use skep_engine::{ArchiveStream, Engine, EngineError};
@@ -50,6 +50,10 @@ pub(super) async fn run(context: &JobContext, copy: &FileCopy) -> JobOutcome {
         Ok(engine) => engine.for_shell(&context.services.shells.grant),
         Err(outcome) => return outcome,
     };
+    if let Err(error) = reject_plugin_volume(&engine, copy).await {
+        return JobOutcome::NotStarted(format!("{error:#}"));
+    }
+
     let record = context.container_record("copy", &copy.container);
     context.audit(&record, AuditResult::Sent, "").await;
     let (preposition, result) = match copy.direction {
@@ -85,6 +89,17 @@ pub(super) async fn run(context: &JobContext, copy: &FileCopy) -> JobOutcome {
             JobOutcome::Canceled
         }
     }
+}
+
+/// For each archive, the engine mounts and unmounts all of the container's volumes. Some plugins
+/// detach the disk at the first unmount, although the task still uses it.
+async fn reject_plugin_volume(engine: &Engine, copy: &FileCopy) -> Result<()> {
+    if copy.has_volumes
+        && let Some(volume) = engine.plugin_volume_of(copy.container.id.as_str()).await?
+    {
+        bail!(TaskRefusal::PluginVolume { volume });
+    }
+    Ok(())
 }
 
 pub(super) async fn warn_about_special_files(context: &JobContext, skipped: usize) {

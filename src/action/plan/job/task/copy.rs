@@ -104,6 +104,7 @@ pub(super) fn plan(
             is_contents_only: from == "." || from.ends_with("/."),
             needs_directory: to.ends_with('/') || to.ends_with("/."),
             mounts,
+            has_volumes: task.spec.mounts.iter().any(|mount| &*mount.kind == "volume"),
             mounted_files: mounted_files(&task.spec),
         }),
     })

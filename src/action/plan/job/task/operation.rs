@@ -88,6 +88,8 @@ pub struct FileCopy {
     /// True if the destination ends in a slash, so that it can't name a file.
     pub needs_directory: bool,
     pub mounts: MountPoints,
+    /// True if the spec has a volume, which may belong to a plugin even if it names no driver.
+    pub has_volumes: bool,
     /// The paths of the task's secrets and configs.
     pub mounted_files: Vec<RemotePath>,
 }

@@ -42,6 +42,11 @@ pub enum TaskRefusal {
     NeedsOneRemotePath,
     #[error("{mount} is a tmpfs, which Docker can't copy from or to. Use 'skep exec TASK -- tar'")]
     Tmpfs { mount: String },
+    #[error(
+        "a plugin provides the volume {volume}, and a copy could detach it from the task. Use 'skep \
+         exec TASK -- tar'"
+    )]
+    PluginVolume { volume: String },
     #[error("invalid path '{path}': {reason}")]
     InvalidPath { path: String, reason: &'static str },
 }
