@@ -286,7 +286,7 @@ async fn plan_has_a_loss_exactly_if_the_swarm_leaves_data_unused() {
     let run = async |case| (case, verdict_and_outcome(case).await);
     let results: Vec<_> = stream::iter(Sweep::Essential.one_in(6, cases()))
         .map(run)
-        .buffer_unordered(48)
+        .buffer_unordered(16)
         .collect()
         .await;
 

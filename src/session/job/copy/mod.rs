@@ -95,7 +95,7 @@ pub(super) async fn run(context: &JobContext, copy: &FileCopy) -> JobOutcome {
 /// detach the disk at the first unmount, although the task still uses it.
 async fn reject_plugin_volume(engine: &Engine, copy: &FileCopy) -> Result<()> {
     if copy.has_volumes
-        && let Some(volume) = engine.plugin_volume_of(copy.container.id.as_str()).await?
+        && let Some(volume) = engine.plugin_volume_of(&copy.container.id).await?
     {
         bail!(TaskRefusal::PluginVolume { volume });
     }
