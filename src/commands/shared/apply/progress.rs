@@ -342,6 +342,7 @@ mod tests {
 
     fn failed_service() -> ActionTracker {
         let step = Step {
+            stops_first: false,
             target: Target::Service("id-of-web".into()),
             name: "web".into(),
             confirm_name: String::new(),
