@@ -54,7 +54,12 @@ impl Executor {
         let start = Step { version, before: stopped, after: running.clone(), ..start };
         match self.apply_part(&start).await {
             Outcome::Applied { version, .. } => {
-                self.apply_write(&Step { version, before: running, ..step.clone() }).await
+                let mut update = Step { version, before: running, ..step.clone() };
+                // The stop has replaced the spec that the engine would roll back to.
+                if step.change.is_engine_rollback() {
+                    update.change = Change::Spec(step.after.clone().into());
+                }
+                self.apply_write(&update).await
             }
             Outcome::Conflict(_) => stays_stopped("someone else has changed the service"),
             Outcome::Outdated(reason) | Outcome::Rejected(reason) | Outcome::Unknown(reason) => {

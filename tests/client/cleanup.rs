@@ -153,13 +153,13 @@ async fn removal_keeps_a_volume_that_comes_into_use_while_the_plan_is_open() {
     live.key(KeyCode::Delete, KeyModifiers::NONE).await;
     live.wait_for("Plan: remove volume").await;
 
-    let create = "service create --name late --replicas 0 --mount src=shop_db_data_old,dst=/data \
-        --no-resolve-image --detach --yes shop/api:1.6";
-    let (code, out, err) = run(&demo, create).await;
+    let mount = "service update shop_web --mount-add src=shop_db_data_old,dst=/old --detach \
+        --fail-on never --yes";
+    let (code, out, err) = run(&demo, mount).await;
     assert_eq!(code, 0, "{out}{err}");
 
     live.keys("shop_db_data_old\r").await;
-    live.wait_for("late").await;
+    live.wait_for("shop_web has started").await;
     assert!(writes(&demo).iter().all(|write| !write.starts_with("DELETE ")));
 }
 

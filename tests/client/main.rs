@@ -16,7 +16,6 @@ mod cleanup;
 mod clusters;
 mod compose;
 mod crashes;
-mod data_model;
 mod deployed_secrets;
 mod disclosure;
 mod docker_cli;

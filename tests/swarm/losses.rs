@@ -89,8 +89,8 @@ pub fn yes_keeps_the_data_of_a_service(lab: &Lab) {
 }
 
 pub fn slow_stop_never_overlaps_its_replacement(lab: &Lab) {
-    // Each container notes its start and its end. The first one takes longer than Swarm waits.
-    let script = "echo start$A >>/data/log; trap 'sleep ${A:-63}; echo stop >>/data/log; exit' TERM; \
+    // Each container notes its start and its end. Each takes longer than Swarm waits.
+    let script = "echo start$A >>/data/log; trap 'sleep 63; echo stop >>/data/log; exit' TERM; \
         while :; do sleep 1; done";
     let create = format!(
         "service create --detach --no-resolve-image --name slowdb --stop-grace-period 2m \
@@ -107,7 +107,14 @@ pub fn slow_stop_never_overlaps_its_replacement(lab: &Lab) {
     let previous = lab.inspect("slowdb", "{{json .PreviousSpec}}");
     let is_original = previous.contains(r#""Replicas":1"#) && !previous.contains("A=0");
     assert!(is_original && !previous.contains("skep."), "{previous}");
+
+    expect(lab, 0, "service rollback slowdb");
+    let container = &containers_of(lab, "slowdb")[0];
+    let log = lab.docker(1, &["exec", container, "cat", "/data/log"]);
+    assert_eq!(log, "start\nstop\nstart0\nstop\nstart");
+
     expect(lab, 0, "service rm slowdb");
+    lab.try_docker(1, &["kill", container]);
 }
 
 pub fn yes_keeps_the_files_of_a_bind_mount(lab: &Lab) {

@@ -97,7 +97,8 @@ enum LaterWrite {
 
 impl Rollout {
     pub(super) fn new(step: &Step, started_at: Timestamp) -> Self {
-        let is_rollback = step.change.is_engine_rollback();
+        // After a stop, the previous spec is written as an ordinary update.
+        let is_rollback = step.change.is_engine_rollback() && !step.stops_first;
         Self {
             tasks: TaskCounts::default(),
             canary: None,

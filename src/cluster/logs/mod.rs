@@ -39,6 +39,7 @@ pub use group_table::{
 pub use groups::{ErrorGrouper, ErrorGroups};
 pub use histogram::{Histogram, LineCount};
 pub use line::{MAX_EXAMINED_BYTES, ParsedLine};
+pub(crate) use pattern::mask_words;
 pub use pattern::variant_key;
 pub use proxy_error::{LabeledObject, ProxyError};
 pub use recurrence::{Recurrence, Run};

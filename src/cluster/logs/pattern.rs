@@ -43,7 +43,7 @@ fn is_separator(c: char) -> bool {
 
 /// Replaces the words that vary. A run of them, as in an address or a list,
 /// becomes one placeholder.
-fn mask(text: &str) -> String {
+pub(crate) fn mask_words(text: &str) -> String {
     let mut pattern = String::new();
     // The end of the last placeholder, if only separators have followed it.
     let mut run_end = None;
@@ -71,6 +71,12 @@ fn mask(text: &str) -> String {
         let is_padded = pattern.ends_with(' ');
         pattern.extend(separator.filter(|c| *c != ' ' || !is_padded));
     }
+    pattern
+}
+
+/// Returns the pattern of a whole message.
+fn mask(text: &str) -> String {
+    let pattern = mask_words(text);
     // What precedes the message is a time, a process ID or the like.
     let message = pattern.trim_start_matches([PLACEHOLDER, ' ', ':', '-', ']', ')', '|', '*']);
     message.trim_start_matches("[…] ").trim_end().to_owned()

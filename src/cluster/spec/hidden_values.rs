@@ -9,12 +9,15 @@ use std::{
 };
 
 use aho_corasick::AhoCorasick;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::variable_values::hide_described_values;
 use crate::{
-    SECRET_PLACEHOLDER, SpecSettings, looks_secret,
+    SECRET_PLACEHOLDER, SpecSettings,
+    logs::mask_words,
+    looks_secret,
     secret_detection::{is_private_setting, url_password},
 };
 
@@ -26,6 +29,8 @@ const MIN_CREDENTIAL_BYTES: usize = 4;
 const MIN_PASSPHRASE_BYTES: usize = 13;
 /// How much of the text before an ellipsis is compared with the start of each value.
 const MAX_SHORTENED_BYTES: usize = 200;
+const RESERVED_IN_URLS: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Text that may be stored or passed on. Only [`HiddenValues::hide`] creates it from a variable text.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -239,7 +244,32 @@ fn spellings(name: &str, value: &str) -> Vec<String> {
 
     let escape = |part: &str| part.replace('\\', r"\\").replace('"', r#"\""#);
     let quote = |part: &str| part.replace('\'', r"'\''");
-    parts.into_iter().flat_map(|part| [part.to_owned(), escape(part), quote(part)]).collect()
+    let mut forms = spellings_in_json(name, &serde_json::from_str(value).unwrap_or_default());
+    for part in parts {
+        let in_url = utf8_percent_encode(part, RESERVED_IN_URLS).to_string();
+        forms.extend([part.to_owned(), escape(part), quote(part), in_url]);
+
+        // The pattern of an error keeps the words of a value that have no digit.
+        let in_pattern = mask_words(part);
+        if in_pattern.matches(char::is_alphabetic).count() >= min_bytes {
+            forms.push(in_pattern);
+        }
+    }
+    forms
+}
+
+/// Returns the spellings of the strings in a setting whose value is a JSON `document`.
+fn spellings_in_json(name: &str, document: &Value) -> Vec<String> {
+    match document {
+        Value::Object(fields) => {
+            fields.iter().flat_map(|(key, value)| spellings_in_json(key, value)).collect()
+        }
+        Value::Array(items) => {
+            items.iter().flat_map(|item| spellings_in_json(name, item)).collect()
+        }
+        Value::String(text) => spellings(name, text),
+        Value::Null | Value::Bool(_) | Value::Number(_) => Vec::new(),
+    }
 }
 
 /// Returns true if the match at `range` is the value, and not an ordinary use of the same word.
@@ -303,6 +333,16 @@ mod tests {
             ),
         ] {
             assert_eq!(&*hidden.hide(text), shown);
+        }
+    }
+
+    #[test]
+    fn value_is_hidden_in_a_url_in_a_pattern_and_outside_its_json() {
+        let hidden = hidden(json!({
+            "Env": ["A=tarn@lake/side", "B=purple tiger 9 lamps", r#"C={"db":{"kennwort":"inner-valley"}}"#],
+        }));
+        for value in ["tarn%40lake%2Fside", "purple tiger … lamps", "inner-valley"] {
+            assert_eq!(&*hidden.hide(&format!("rejected {value}.")), "rejected <hidden>.");
         }
     }
 

@@ -18,7 +18,7 @@ pub const STOPPED_CONSTRAINT: &str = "node.id==skep.stopped";
 /// The service label that holds the ID of the node with a stopped service's local data.
 pub const STOPPED_NODE_LABEL: &str = "skep.stopped.node";
 /// The service label that marks a stop which precedes an update. Any later update ends that stop.
-const STOPPED_FOR_UPDATE_LABEL: &str = "skep.stopped.for-update";
+pub const STOPPED_FOR_UPDATE_LABEL: &str = "skep.stopped.for-update";
 /// The value of [`STOPPED_NODE_LABEL`] if the stop could not tell which node has the data.
 pub const UNKNOWN_NODE: &str = "unknown";
 /// The service label that holds the constraint that a start added.

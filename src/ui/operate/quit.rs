@@ -1,6 +1,7 @@
 //! Quits, after a confirmation if that would leave work unfinished.
 
 use skep_action::follow::{ActionTracker, Phase};
+use skep_cluster::spec::STOPPED_FOR_UPDATE_LABEL;
 
 use crate::{
     operate::Operator,
@@ -32,7 +33,10 @@ impl Operator<'_> {
             return self.cluster.effects.push(Effect::Quit);
         }
 
+        let mut services = self.cluster.model.store().services();
+        let stopped = services.find(|service| service.label(STOPPED_FOR_UPDATE_LABEL).is_some());
         self.popups.push(Popup::Quit(Quit {
+            stopped_service: stopped.map(|service| service.name.to_string()),
             busy,
             has_running_job,
             is_cleaning_up,

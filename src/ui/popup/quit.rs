@@ -33,6 +33,8 @@ pub struct Quit {
     pub is_moving_tasks: bool,
     /// True if a rotation has services left to update. That also stops with skep.
     pub is_rotating: bool,
+    /// A service that an update has stopped, and that only skep starts again.
+    pub stopped_service: Option<String>,
     /// A stack whose deploy failed and can be rolled back.
     pub failed_stack: Option<String>,
     /// The number of open forwards.
@@ -57,7 +59,12 @@ impl PopupBehavior for Quit {
 
     fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {
         let cluster = view_state.cluster;
+        let stays_stopped = self.stopped_service.as_ref().map(|service| {
+            let service = text::clean(service);
+            format!("{service} is stopped for an update. If you quit, it stays stopped.")
+        });
         let busy = match self.is_cleaning_up {
+            _ if let Some(warning) = &stays_stopped => warning,
             _ if self.has_running_job => {
                 "A transfer or a restart is in progress. If you quit, skep cancels it and starts \
                  the services that it has stopped."

@@ -54,9 +54,7 @@ pub(super) fn predict_overlap(
     let writers = Writers { service, updated, tasks, cause, store };
 
     // Waiting costs nothing, and a database may write its first files as it stops.
-    let can_wait = cause == OverlapCause::SlowStop
-        && update.replicas() == (Some(1), Some(1))
-        && !update.is_rollback();
+    let can_wait = cause == OverlapCause::SlowStop && update.replicas() == (Some(1), Some(1));
     if can_wait && (writers.must_run_alone() || !writers.common_locations().is_empty()) {
         let grace = writers.tasks.iter().map(|task| task.spec.stop_grace).max().unwrap_or_default();
         prediction.risks.push(Risk::StopsFirst { service: service.name.to_string(), grace });

@@ -66,7 +66,10 @@ impl DataLoss {
             }
             LossCause::Moves => format!("{service} moves away from its data in {places}."),
             LossCause::NotPinnedYet => {
-                format!("A later update can move {service} away from its data in {places}.")
+                format!(
+                    "A later update can move {service} away from its data in {places}. Once it \
+                     runs, a pin must name the node that it runs on."
+                )
             }
         }
     }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use skep_cluster::{Store, Subject, spec::items};
 
 use super::{
-    RecordedWrite, Recording, StackWarning,
+    Blocker, RecordedWrite, Recording, StackPlan, StackWarning,
     rotate::{family_of, referenced_ids, replace_references_in},
     secret_hashes::{hash_of, is_rotated_version, replaced_hashes},
     service::runs_again,
@@ -63,6 +63,15 @@ pub(crate) fn stand_ins_for_removed_secrets(listed: &[Value]) -> Vec<Value> {
 pub(super) fn rotation_kept(version: &Value) -> StackWarning {
     let family = family_of(version).to_owned();
     StackWarning::RotationKept { family, version: name_of(version).to_owned() }
+}
+
+/// Removes the note that a rotation is kept if the file has new content, and no earlier version.
+pub(super) fn drop_notes_on_changed_files(plan: &mut StackPlan) {
+    let StackPlan { warnings, blockers, .. } = plan;
+    warnings.retain(|warning| {
+        let StackWarning::RotationKept { family, .. } = warning else { return true };
+        !blockers.contains(&Blocker::SecretChanged { name: family.clone() })
+    });
 }
 
 /// Returns the version that the service of `write` gets instead of the secret `planned`.

@@ -307,10 +307,15 @@ impl StackPlan {
         }
         plan.blockers.extend(blocker::names_taken(&plan.changes, recording, store));
         plan.blockers.extend(ports::conflict_blockers(&plan.changes, store));
+        // Undoing a failed deploy also undoes its rotation, as the user expects.
+        if plan.is_deploy && recording.undone.is_none() {
+            for change in &mut plan.changes {
+                change.warnings.extend(plan_risks::undone_rotations(change, store));
+            }
+        }
         if !recording.is_rollback && plan.is_deploy {
             let drift = recording.drift.as_ref();
             for change in &mut plan.changes {
-                change.warnings.extend(plan_risks::undone_rotations(change, store));
                 let overwritten = drift.and_then(|drift| plan_risks::reverted_drift(change, drift));
                 change.warnings.extend(overwritten);
                 change.warnings.extend(plan_risks::kept_image(change));
@@ -322,6 +327,7 @@ impl StackPlan {
             }
         }
         plan_risks::add_plan_warnings(&mut plan, recording, store);
+        kept_secrets::drop_notes_on_changed_files(&mut plan);
         credentials::plan_refresh(&mut plan, recording, store);
         plan.warnings.shared_sort_by_key(|warning| Reverse(warning.severity()));
         if !recording.is_standalone {

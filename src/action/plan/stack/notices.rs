@@ -53,9 +53,13 @@ impl StackPlan {
             let StackWarning::UndoesRotation { kind, earlier, .. } = group.warning else {
                 return None;
             };
+            let advice = if self.is_rollback {
+                "If the earlier version has leaked, rotate it again afterward"
+            } else {
+                "To keep it, put the new content in the file that the stack reads"
+            };
             let text = format!(
-                "Undoes the rotation of {} {} in {}. To keep it, put the new content in the file \
-                 that the stack reads.",
+                "Undoes the rotation of {} {} in {}. {advice}.",
                 kind.as_str(),
                 rotation_base_name(earlier, &[]),
                 self.refer_to(&group.objects, Reverted::Rotation),

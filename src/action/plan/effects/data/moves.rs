@@ -213,9 +213,10 @@ impl DataCheck<'_> {
             let Some(location) = self.new_location(slot, &node.id, path) else { continue };
             location.request(&mut self.query);
 
-            // A node that was not read is no reason to suspect a copy.
-            let is_read = store.node_facts().nodes.contains_key(&node.id);
-            if is_read && location.contents(&[], store) != Contents::Nothing {
+            // A node that was not read is no reason to suspect a copy, but it may have one.
+            if !store.node_facts().nodes.contains_key(&node.id) {
+                self.query.unknown_data.insert(node.id.clone());
+            } else if location.contents(&[], store) != Contents::Nothing {
                 copies.push((slot, location));
             }
         }

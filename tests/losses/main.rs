@@ -3,6 +3,15 @@
 //!
 //! Among equal nodes, the simulated scheduler prefers one that has not run the image. A task that
 //! may move therefore does move.
+//!
+//! The test starts hundreds of simulated Swarms. It has its own binary, so that it doesn't slow down
+//! the tests that wait for a screen.
+
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+
+#[expect(dead_code, reason = "this suite has only an essential sweep")]
+#[path = "../support/sweep.rs"]
+mod sweep;
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -22,7 +31,7 @@ use skep::{
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::support::Sweep;
+use crate::sweep::Sweep;
 
 const IMAGE: &str = "ledger:1";
 const NODES: usize = 3;
@@ -286,7 +295,7 @@ async fn plan_has_a_loss_exactly_if_the_swarm_leaves_data_unused() {
     let run = async |case| (case, verdict_and_outcome(case).await);
     let results: Vec<_> = stream::iter(Sweep::Essential.one_in(6, cases()))
         .map(run)
-        .buffer_unordered(16)
+        .buffer_unordered(32)
         .collect()
         .await;
 
