@@ -59,7 +59,7 @@ fn verdict_is_green_only_if_checked_tasks_stay_up_and_all_lookups_have_run() {
     let at_once = web.edited(|spec| spec["UpdateConfig"] = json!({ "Parallelism": 0 }));
     assert_eq!(at_once.checked().level(&Change::Force), Level::Disruptive);
     assert_eq!(single.level(&Change::Stop), Level::Dangerous);
-    assert_eq!(Setup::new(1, &[volume()]).checked().level(&Change::Force), Level::Dangerous);
+    assert_eq!(Setup::new(1, &[volume()]).level(&Change::Force), Level::Dangerous);
 }
 
 #[test]
