@@ -122,7 +122,7 @@ fn replace_arguments(command: &str, spec: &Value) -> String {
     let command = command_flag.replace_all(command, |found: &Captures<'_>| {
         let flag = &found["flag"];
         let value = match words_of(flag) {
-            [shell, script] if shell == "CMD-SHELL" => plain_text(script).into(),
+            [shell, script] if shell == "CMD-SHELL" => plain_text(script),
             words => join(words),
         };
         format!(" {flag} {}", shell_quote(&value))

@@ -183,7 +183,10 @@ mod tests {
         let request = line.request(Some("web"), base_dirs()).unwrap();
         let remembered = request.deployed_files(line.flags.canary).unwrap();
         assert_eq!(remembered.env_files, ["/srv/infra/my env"]);
-        assert_eq!(DeployArgs::format(&remembered, base_dirs()), typed);
+
+        // A remembered --rotate-secret would undo a later rotation.
+        let repeated = typed.replace(" --rotate-secret=pw", "");
+        assert_eq!(DeployArgs::format(&remembered, base_dirs()), repeated);
     }
 
     #[test]
