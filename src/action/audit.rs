@@ -5,11 +5,12 @@ use std::{io, path::PathBuf};
 use serde_json::{Value, json};
 use skep_base::text::{sanitize_json, shell_quote};
 use skep_cluster::{AuditResult, spec::HiddenValues};
+use skep_engine::EngineError;
 use skep_state::{DISK, append_lines};
 
 use super::plan::{
-    HostShellPlan, PluginPlan, ShellPlan, Step, SwarmChange, Target,
-    cleanup::{Removal, StoredObject},
+    HostShellPlan, Outcome, PluginPlan, ShellPlan, Step, SwarmChange, Target,
+    cleanup::{Removal, RemovalOutcome, StoredObject},
 };
 use crate::spec::StackObject;
 
@@ -44,6 +45,46 @@ pub struct AuditRecord {
     pub fields: Vec<(&'static str, Value)>,
     /// The values that the command and the engine's response must not repeat.
     pub hidden: HiddenValues,
+}
+
+/// The outcome of a write, as the audit log records it.
+pub trait Audited {
+    /// Returns the result and its detail.
+    fn audit_entry(&self) -> (AuditResult, String);
+}
+
+impl<T> Audited for Result<T, EngineError> {
+    fn audit_entry(&self) -> (AuditResult, String) {
+        match self {
+            Ok(_) => (AuditResult::Applied, String::new()),
+            Err(error) if error.is_outcome_unknown() => (AuditResult::Unknown, error.to_string()),
+            Err(error) => (AuditResult::Rejected, error.to_string()),
+        }
+    }
+}
+
+impl Audited for Outcome {
+    fn audit_entry(&self) -> (AuditResult, String) {
+        match self {
+            Self::Applied { warnings, .. } => (AuditResult::Applied, warnings.join("; ")),
+            Self::Conflict(_) => (AuditResult::Conflict, "the write was not retried".into()),
+            Self::Outdated(reason) => (AuditResult::Conflict, reason.clone()),
+            Self::Rejected(reason) => (AuditResult::Rejected, reason.clone()),
+            Self::Unknown(reason) => (AuditResult::Unknown, reason.clone()),
+        }
+    }
+}
+
+impl Audited for RemovalOutcome {
+    fn audit_entry(&self) -> (AuditResult, String) {
+        let result = match self {
+            Self::Removed => AuditResult::Applied,
+            Self::Conflict(_) => AuditResult::Conflict,
+            Self::Rejected(_) => AuditResult::Rejected,
+            Self::Unknown(_) => AuditResult::Unknown,
+        };
+        (result, self.error().unwrap_or_default().to_owned())
+    }
 }
 
 impl AuditRecord {
@@ -176,6 +217,21 @@ impl Audit {
         detail: &str,
     ) -> io::Result<()> {
         self.append(&self.line(cluster, record.into().with("detail", detail), result))
+    }
+
+    /// Sends a write, and records it before and after. Every write to a cluster goes through here.
+    /// Returns its outcome, and the reason if the log could not be written.
+    pub async fn write<T: Audited>(
+        &self,
+        cluster: &str,
+        record: AuditRecord,
+        write: impl Future<Output = T>,
+    ) -> (T, Option<String>) {
+        let sent_error = self.record_async(cluster, record.clone(), AuditResult::Sent, "").await;
+        let outcome = write.await;
+        let (result, detail) = outcome.audit_entry();
+        let result_error = self.record_async(cluster, record, result, &detail).await;
+        (outcome, sent_error.or(result_error))
     }
 
     /// Like [`Self::record`], but writes on a blocking thread. Returns the error if that fails.

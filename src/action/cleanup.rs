@@ -1,7 +1,7 @@
 //! Applies the removals of an approved cleanup plan, and audits each one.
 
 use skep_cluster::{
-    AuditResult, ServiceId,
+    ServiceId,
     hosts::{StoredImage, StoredVolume},
 };
 use skep_engine::{Engine, EngineError};
@@ -41,21 +41,10 @@ impl CleanupExecutor {
             let outcome = RemovalOutcome::Rejected("not part of the plan".into());
             return RemovalReport { index, outcome, audit_error: None };
         };
-        let sent_error = self.record(removal, AuditResult::Sent, "").await;
-        let outcome = send(&engine.for_cleanup(self.approved.grant()), &removal.object).await;
-        let result = match &outcome {
-            RemovalOutcome::Removed => AuditResult::Applied,
-            RemovalOutcome::Conflict(_) => AuditResult::Conflict,
-            RemovalOutcome::Rejected(_) => AuditResult::Rejected,
-            RemovalOutcome::Unknown(_) => AuditResult::Unknown,
-        };
-        let result_error = self.record(removal, result, outcome.error().unwrap_or_default()).await;
-        RemovalReport { index, outcome, audit_error: sent_error.or(result_error) }
-    }
-
-    /// Appends a line to the audit file. Returns the error if that fails.
-    async fn record(&self, removal: &Removal, result: AuditResult, detail: &str) -> Option<String> {
-        self.audit.record_async(&self.swarm, removal.into(), result, detail).await
+        let engine = engine.for_cleanup(self.approved.grant());
+        let send = send(&engine, &removal.object);
+        let (outcome, audit_error) = self.audit.write(&self.swarm, removal.into(), send).await;
+        RemovalReport { index, outcome, audit_error }
     }
 }
 

@@ -1,7 +1,6 @@
 //! Applies approved plans. Each step is a single write that is never applied twice.
 
 use std::{
-    io,
     sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
@@ -15,7 +14,7 @@ use skep_state::{DeployProgressFile, HistoryWriter, Record, SpecHistory};
 
 pub use super::plan::Outcome;
 use super::{
-    audit::Audit,
+    audit::{Audit, Audited},
     follow::{describe_difference, is_applied, is_only_write},
     plan::{
         ApprovalError, Approved, Document, Plan, ReadBack, Request, Step, Target, name_of,
@@ -67,6 +66,23 @@ pub struct Executor {
     swarm_checked_at: Option<Instant>,
     /// The object that was read back last to confirm a write.
     last_written: Mutex<Option<Document>>,
+}
+
+/// The outcome of a step, whose record has the new version if the object has versions.
+struct StepOutcome {
+    outcome: Outcome,
+    has_versions: bool,
+}
+
+impl Audited for StepOutcome {
+    fn audit_entry(&self) -> (AuditResult, String) {
+        match &self.outcome {
+            Outcome::Applied { version, warnings } if warnings.is_empty() && self.has_versions => {
+                (AuditResult::Applied, format!("version {version}"))
+            }
+            outcome => outcome.audit_entry(),
+        }
+    }
 }
 
 impl Executor {
@@ -138,11 +154,11 @@ impl Executor {
         tokio::pin!(disconnected);
         if let Some(reason) = self.cluster_mismatch(approved.plan().cluster(), "").await {
             for step in &approved.plan().steps {
-                let reason = format!("nothing was sent: {reason}");
-                if let Err(error) = self.record(step, AuditResult::Rejected, &reason) {
-                    on_event(step, StepEvent::AuditFailed(error.to_string()));
+                let (outcome, audit_error) = self.reject(step, &reason);
+                if let Some(error) = audit_error {
+                    on_event(step, StepEvent::AuditFailed(error));
                 }
-                on_event(step, StepEvent::Finished(Outcome::Rejected(reason)));
+                on_event(step, StepEvent::Finished(outcome));
             }
             return;
         }
@@ -162,50 +178,47 @@ impl Executor {
         mut disconnected: impl Future<Output = ()> + Unpin,
         on_event: &mut impl FnMut(&Step, StepEvent),
     ) -> Outcome {
-        let mut audit_failed = false;
-        let mut record = |written: io::Result<()>, on_event: &mut dyn FnMut(&Step, StepEvent)| {
-            if let Err(error) = written
-                && !std::mem::replace(&mut audit_failed, true)
-            {
-                on_event(step, StepEvent::AuditFailed(error.to_string()));
-            }
-        };
-        let outcome = if *is_disconnected {
-            Outcome::Rejected("nothing was sent: the connection was lost".into())
+        let (outcome, audit_error) = if *is_disconnected {
+            self.reject(step, "the connection was lost")
         } else {
-            record(self.record(step, AuditResult::Sent, ""), on_event);
-            tokio::select! {
-                outcome = self.apply_step(step) => outcome,
-                () = &mut disconnected => {
-                    *is_disconnected = true;
-                    let endpoint = self.endpoint();
-                    Outcome::Unknown(format!("{endpoint}: connection lost during the write"))
+            let write = async {
+                tokio::select! {
+                    outcome = self.apply_step(step) => outcome,
+                    () = &mut disconnected => {
+                        *is_disconnected = true;
+                        let endpoint = self.endpoint();
+                        Outcome::Unknown(format!("{endpoint}: connection lost during the write"))
+                    }
                 }
-            }
+            };
+            self.audited(step, write).await
         };
-        record(self.record_outcome(step, &outcome), on_event);
+
+        if let Some(error) = audit_error {
+            on_event(step, StepEvent::AuditFailed(error));
+        }
         on_event(step, StepEvent::Finished(outcome.clone()));
         outcome
     }
 
-    pub(super) fn record_outcome(&self, step: &Step, outcome: &Outcome) -> io::Result<()> {
+    /// Awaits the `write` of `step`. Returns its outcome, and the audit log's error.
+    pub(super) async fn audited(
+        &self,
+        step: &Step,
+        write: impl Future<Output = Outcome>,
+    ) -> (Outcome, Option<String>) {
         let has_versions =
             step.target.kind() != StackObject::Network.as_str() && !step.after.is_null();
-        let (result, detail) = match outcome {
-            Outcome::Applied { version, warnings } if warnings.is_empty() && has_versions => {
-                (AuditResult::Applied, format!("version {version}"))
-            }
-            Outcome::Applied { warnings, .. } => (AuditResult::Applied, warnings.join("; ")),
-            Outcome::Conflict(_) => (AuditResult::Conflict, "the write was not retried".into()),
-            Outcome::Outdated(reason) => (AuditResult::Conflict, reason.clone()),
-            Outcome::Rejected(reason) => (AuditResult::Rejected, reason.clone()),
-            Outcome::Unknown(reason) => (AuditResult::Unknown, reason.clone()),
-        };
-        self.record(step, result, &detail)
+        let write = async { StepOutcome { outcome: write.await, has_versions } };
+        let (written, error) = self.audit.write(&self.cluster, step.into(), write).await;
+        (written.outcome, error)
     }
 
-    pub(super) fn record(&self, step: &Step, result: AuditResult, detail: &str) -> io::Result<()> {
-        self.audit.record(&self.cluster, step, result, detail)
+    /// Records that `step` is not sent. Returns its outcome, and the audit log's error.
+    pub(super) fn reject(&self, step: &Step, reason: &str) -> (Outcome, Option<String>) {
+        let reason = format!("nothing was sent: {reason}");
+        let recorded = self.audit.record(&self.cluster, step, AuditResult::Rejected, &reason);
+        (Outcome::Rejected(reason), recorded.err().map(|error| error.to_string()))
     }
 
     /// Returns the engine, for use in reads.

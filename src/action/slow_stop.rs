@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use skep_base::text::shell_quote;
 use skep_cluster::{
-    AuditResult, ServiceId, Task,
+    ServiceId, Task,
     spec::{is_stopped_for_update, stop_for_update, undo_stop},
 };
 use skep_engine::EngineError;
@@ -70,11 +70,8 @@ impl Executor {
 
     /// Applies and audits a write that prepares a step.
     async fn apply_part(&self, part: &Step) -> Outcome {
-        // The record of the step itself has already reported a broken audit file.
-        let _ = self.record(part, AuditResult::Sent, "");
-        let outcome = self.apply_write(part).await;
-        let _ = self.record_outcome(part, &outcome);
-        outcome
+        // The record of the step itself reports a broken audit file.
+        self.audited(part, self.apply_write(part)).await.0
     }
 
     /// Waits until the service has no task that may still run. Returns false if that takes too long.

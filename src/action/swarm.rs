@@ -1,6 +1,6 @@
 //! Applies and audits an approved change to the Swarm itself.
 
-use skep_cluster::{AuditResult, JoinRole, SwarmSettings, UnlockKey};
+use skep_cluster::{JoinRole, SwarmSettings, UnlockKey};
 use skep_engine::{Engine, EngineError};
 
 use super::{
@@ -29,20 +29,14 @@ pub async fn apply(
 ) -> SwarmReport {
     let change = approved.change();
     let engine = engine.for_writing(approved.grant());
-    let sent_error = audit.record_async(cluster, change.into(), AuditResult::Sent, "").await;
-    let outcome = match change {
-        SwarmChange::RotateToken { swarm, role } => rotate_token(&engine, swarm, *role).await,
-        SwarmChange::Unlock { key, .. } => unlock(&engine, key).await,
+    let send = async {
+        match change {
+            SwarmChange::RotateToken { swarm, role } => rotate_token(&engine, swarm, *role).await,
+            SwarmChange::Unlock { key, .. } => unlock(&engine, key).await,
+        }
     };
-    let (result, detail) = match &outcome {
-        Outcome::Applied { warnings, .. } => (AuditResult::Applied, warnings.join("; ")),
-        Outcome::Conflict(_) => (AuditResult::Conflict, String::new()),
-        Outcome::Outdated(reason) => (AuditResult::Conflict, reason.clone()),
-        Outcome::Rejected(reason) => (AuditResult::Rejected, reason.clone()),
-        Outcome::Unknown(reason) => (AuditResult::Unknown, reason.clone()),
-    };
-    let result_error = audit.record_async(cluster, change.into(), result, &detail).await;
-    SwarmReport { change: change.clone(), outcome, audit_error: sent_error.or(result_error) }
+    let (outcome, audit_error) = audit.write(cluster, change.into(), send).await;
+    SwarmReport { change: change.clone(), outcome, audit_error }
 }
 
 async fn rotate_token(engine: &Engine, swarm: &str, role: JoinRole) -> Outcome {

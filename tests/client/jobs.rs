@@ -6,7 +6,7 @@ use std::{
     process::Stdio,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
 };
 
@@ -294,6 +294,53 @@ async fn transfer_fails_if_the_engine_cannot_look_into_an_empty_directory() {
         let (code, text) = swarm.run(&format!("{line} --yes")).await;
         assert_eq!((code, inode()), (1, good), "{line}: {text}");
     }
+}
+
+/// Runs `line` with two managers. The first is lost after it has applied one write, and the second
+/// responds only from then on. Returns the second manager too.
+async fn run_across_failover(swarm: &Swarm, line: &str) -> (i32, String, MockProxy) {
+    let second = MockProxy::new(swarm.demo.socket());
+    let is_lost = Arc::new(AtomicBool::new(false));
+
+    let engine = swarm.demo.socket().to_owned();
+    let first_is_lost = Arc::clone(&is_lost);
+    swarm.proxies[0].0.handler(move |line| {
+        if first_is_lost.fetch_or(line.starts_with("POST "), Ordering::SeqCst) {
+            ProxyAction::LoseRequest
+        } else {
+            ProxyAction::Forward(engine.clone())
+        }
+    });
+    let engine = swarm.demo.socket().to_owned();
+    second.handler(move |_| {
+        if is_lost.load(Ordering::SeqCst) {
+            ProxyAction::Forward(engine.clone())
+        } else {
+            ProxyAction::LoseRequest
+        }
+    });
+
+    let (code, text) = swarm.run(&format!("-H {} {line}", second.endpoint())).await;
+    (code, text, second)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_starts_its_service_through_another_manager() {
+    let swarm = Swarm::new();
+    let line = "volume backup shop_db_data --stop -o out.tgz --yes";
+    let (code, text, second) = run_across_failover(&swarm, line).await;
+    assert!(code == 0 && text.contains(&second.endpoint().to_string()), "{text}");
+
+    let service: Value = serde_json::from_str(&second.get_body("/services/shop_db").await).unwrap();
+    assert_eq!(service["Spec"]["Mode"]["Replicated"]["Replicas"], 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_off_command_is_followed_through_another_manager() {
+    let swarm = Swarm::new();
+    let (code, text, _) = run_across_failover(&swarm, "run shop_api --yes -- echo survived").await;
+    assert!(code == 0 && text.lines().any(|line| line == "survived"), "{text}");
+    assert_eq!(swarm.result_of("remove"), Some(AuditResult::Applied));
 }
 
 #[tokio::test(flavor = "multi_thread")]

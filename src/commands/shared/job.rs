@@ -165,7 +165,7 @@ pub async fn run_in(
     let (open_shells, shell_warnings) = OpenShells::new();
     let shells = cx.shell_starter(&session, shell_grant, open_shells.clone())?;
     shells.nodes.log_in(&plan.operation.container_nodes()).await;
-    let manager = session.manager_without_timeout();
+    let manager = session.manager_for_job();
     let job =
         Job::new(JobServices { manager, grant, shells, credentials: cx.credentials() }, approved);
     let mut signals = ExitSignals::new()?;

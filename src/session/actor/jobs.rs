@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use super::Actor;
 use crate::{
     access::shell::ShellStarter,
+    connection::replacement::follow_replacements,
     job::{Job, JobEvent, JobOutcome, JobServices},
     protocol::{Event, Token},
 };
@@ -24,7 +25,11 @@ impl Actor {
         // Another configured cluster may have turned out to be the same Swarm and read-only.
         let job = self.config.grant.clone().zip(shells.cloned()).map(|(grant, shells)| {
             let credentials = self.config.credentials.clone();
-            Job::new(JobServices { manager: manager.clone(), grant, shells, credentials }, approved)
+            let candidates = self.managers.candidates(None).into_iter();
+            let managers = candidates.map(|(_, engine)| engine.connector().clone()).collect();
+            let swarm = shells.swarm.clone();
+            let manager = follow_replacements(manager.clone(), managers, swarm, self.nodes.clone());
+            Job::new(JobServices { manager, grant, shells, credentials }, approved)
         });
         let out = self.out.clone();
         let nodes = self.nodes.clone();

@@ -12,5 +12,6 @@ pub(crate) mod needs;
 pub(crate) mod one_shot;
 pub(crate) mod probe;
 pub(crate) mod race;
+pub(crate) mod replacement;
 pub(crate) mod selector;
 pub(crate) mod swarm_claims;

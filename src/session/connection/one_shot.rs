@@ -20,10 +20,6 @@ use crate::connection::{
 
 /// The overall timeout, which ensures that a one-shot command finishes even if an engine hangs.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The pause between two checks of the manager that a long-running command uses.
-const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// How long that manager has to respond to a check.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Accepts any manager that passes the probe.
 pub struct ProbeOnly;
@@ -185,36 +181,4 @@ pub async fn select_manager<L: Loader>(
     let connectors = endpoints.iter().cloned().map(Connector::new).collect();
     let (mut winners, errors) = select_managers(connectors, loader, &SwarmScope::First).await;
     winners.pop().ok_or(NoUsableManager(errors))
-}
-
-/// Waits until `current` stops responding and one of `managers` can take its place in the Swarm
-/// with the ID `swarm`. Returns that manager.
-pub(crate) async fn wait_for_replacement(
-    current: Engine,
-    managers: Vec<Connector>,
-    swarm: String,
-) -> Manager {
-    let is_other = |connector: &Connector| connector.endpoint() != current.endpoint();
-    let others = managers.into_iter().filter(is_other).map(Engine::new);
-    let candidates: Vec<(usize, Engine)> = others.enumerate().collect();
-    if candidates.is_empty() {
-        return std::future::pending().await;
-    }
-    let scope = SwarmScope::Only(swarm);
-    loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
-        let is_alive = match tokio::time::timeout(CHECK_TIMEOUT, current.check_swarm()).await {
-            Ok(Ok(())) => true,
-            // A proxy that rejects the check still has a manager behind it.
-            Ok(Err(error)) => error.is_forbidden(),
-            Err(_) => false,
-        };
-        if is_alive {
-            continue;
-        }
-        let mut selection = select(candidates.clone(), &RespondsToLists, &scope, None).await;
-        if let Some(selected) = selection.winners.pop() {
-            return selected.manager;
-        }
-    }
 }

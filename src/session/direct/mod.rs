@@ -17,6 +17,7 @@ use skep_engine::{
     connect::{ClusterTarget, Connector},
 };
 use skep_triage::evidence::Depth;
+use tokio::sync::watch;
 
 pub use self::{
     follow::{Conclusion, ProgressView, WaitOptions},
@@ -30,7 +31,7 @@ use crate::{
     StateLoader, SwarmScope,
     access::{NodeEngines, clock::wall_clock, panics::catch_panic},
     add_route_evidence,
-    connection::{fetch::Fetched, load::add_task_counts},
+    connection::{fetch::Fetched, load::add_task_counts, replacement::follow_replacements},
     select_managers,
 };
 
@@ -143,9 +144,15 @@ impl DirectSession {
         engine
     }
 
-    /// Returns the manager for streams and long jobs.
+    /// Returns the manager for streams and writes.
     pub fn manager_without_timeout(&self) -> Engine {
         self.manager.engine.without_overall_timeout()
+    }
+
+    /// Returns the manager for a job, which is replaced if it stops responding.
+    pub fn manager_for_job(&self) -> watch::Receiver<Engine> {
+        let first = self.manager_without_timeout();
+        follow_replacements(first, self.connectors.clone(), self.swarm_name(), self.nodes().clone())
     }
 
     pub fn nodes(&self) -> &NodeEngines {

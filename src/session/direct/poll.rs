@@ -10,7 +10,7 @@ use tokio::{task::JoinSet, time::Instant};
 use super::{DirectSession, LoadError, find_manager, writer::Writer};
 use crate::{
     Event, Manager, Needs, ServiceNeed,
-    connection::{fetch::read_deltas, one_shot::wait_for_replacement},
+    connection::{fetch::read_deltas, replacement::wait_for_replacement},
 };
 
 /// The longest wait for an update, so that timeouts are noticed while nothing arrives.

@@ -1,7 +1,12 @@
 //! The events of a running job, and the context through which every job writes and reports.
 
+use std::convert::Infallible;
+
 use serde_json::Value;
-use skep_action::{audit::AuditRecord, plan::TaskContainer};
+use skep_action::{
+    audit::{AuditRecord, Audited},
+    plan::TaskContainer,
+};
 use skep_cluster::{AuditResult, ServiceId, Task, grant::WriteGrant, volumes::VolumeContent};
 use skep_engine::{Engine, EngineError, Output, connect::CredentialStore};
 use tokio::sync::{mpsc, watch};
@@ -12,7 +17,8 @@ use crate::access::shell::ShellStarter;
 /// The connections and permissions that task operations use.
 #[derive(Clone, Debug)]
 pub struct JobServices {
-    pub manager: Engine,
+    /// The manager in use, which changes after a failover.
+    pub manager: watch::Receiver<Engine>,
     pub grant: WriteGrant,
     /// Provides node access, the audit log and the permission to enter containers.
     pub shells: ShellStarter,
@@ -60,8 +66,6 @@ enum Footprint {
 #[derive(Clone)]
 pub(super) struct JobContext {
     pub services: JobServices,
-    /// The manager's engine. It may write, and its reads have no overall deadline.
-    pub manager: Engine,
     /// The plan's equivalent `docker` command.
     pub command: String,
     events: mpsc::Sender<JobEvent>,
@@ -76,9 +80,38 @@ impl JobContext {
         events: mpsc::Sender<JobEvent>,
         canceled: watch::Receiver<bool>,
     ) -> Self {
-        let manager = services.manager.for_writing(&services.grant);
         let footprint = watch::Sender::new(Footprint::Untouched);
-        Self { services, manager, command, events, canceled, footprint }
+        Self { services, command, events, canceled, footprint }
+    }
+
+    /// Returns the current manager's engine. It may write, and its reads have no overall deadline.
+    pub fn manager(&self) -> Engine {
+        self.services.manager.borrow().for_writing(&self.services.grant)
+    }
+
+    /// Waits until another manager has taken over from `manager`.
+    pub async fn until_replaced(&self, manager: &Engine) {
+        let mut current = self.services.manager.clone();
+        let is_replaced =
+            current.wait_for(|new| new.endpoint() != manager.endpoint()).await.is_ok();
+        if !is_replaced {
+            std::future::pending().await
+        }
+    }
+
+    /// Reports each failover for as long as the job runs.
+    pub async fn report_failovers(&self) -> Infallible {
+        loop {
+            let lost = self.manager();
+            self.until_replaced(&lost).await;
+            let next = self.manager();
+            let message = format!(
+                "{} is not responding. Continuing with {}.",
+                lost.endpoint(),
+                next.endpoint()
+            );
+            self.warn(message).await;
+        }
     }
 
     /// Returns a copy that is not canceled for as long as the returned sender exists.
@@ -121,47 +154,66 @@ impl JobContext {
         }
     }
 
-    /// Lists the tasks of a service.
-    pub async fn tasks_of(&self, service: &ServiceId) -> Result<Vec<Task>, EngineError> {
-        self.manager.tasks_of(service).await
+    /// Performs a read on the manager, and repeats it if another manager takes over meanwhile.
+    pub async fn read<F: Future>(&self, read: impl Fn(Engine) -> F) -> F::Output {
+        loop {
+            let manager = self.manager();
+            tokio::select! {
+                result = read(manager.clone()) => return result,
+                () = self.until_replaced(&manager) => {}
+            }
+        }
     }
 
-    /// Appends a line to the audit log. A failure is reported and does not stop the operation.
+    /// Lists the tasks of a service.
+    pub async fn tasks_of(&self, service: &ServiceId) -> Result<Vec<Task>, EngineError> {
+        self.read(|manager| async move { manager.tasks_of(service).await }).await
+    }
+
+    /// Appends a line about an earlier write to the audit log.
     pub async fn audit(&self, record: &AuditRecord, result: AuditResult, detail: &str) {
         let shells = &self.services.shells;
-        if let Some(error) =
-            shells.audit.record_async(&shells.swarm, record.clone(), result, detail).await
-        {
+        let error = shells.audit.record_async(&shells.swarm, record.clone(), result, detail).await;
+        self.report_audit_error(error).await;
+    }
+
+    /// Performs `work`, and records it in the audit log before and after.
+    pub async fn audited<T: Audited>(
+        &self,
+        record: &AuditRecord,
+        work: impl Future<Output = T>,
+    ) -> T {
+        let shells = &self.services.shells;
+        let (outcome, error) = shells.audit.write(&shells.swarm, record.clone(), work).await;
+        self.report_audit_error(error).await;
+        outcome
+    }
+
+    /// A broken audit log is reported, and does not stop the operation.
+    async fn report_audit_error(&self, error: Option<String>) {
+        if let Some(error) = error {
             self.warn(format!("can't write to the audit log: {error}")).await;
         }
     }
 
-    /// Sends one write, and records it in the audit log before and after.
+    /// Sends one audited write, and remembers what it has left in the cluster.
     pub async fn write<T>(
         &self,
         record: &AuditRecord,
         write: impl Future<Output = Result<T, EngineError>>,
     ) -> Result<T, EngineError> {
-        self.audit(record, AuditResult::Sent, "").await;
-        // The caller may drop this future while the request is in flight.
-        let before = self.footprint.send_replace(Footprint::Uncertain);
-        let result = write.await;
-        let (footprint, audited) = match &result {
-            Ok(_) => (Footprint::Changed, AuditResult::Applied),
-            Err(error) if error.is_outcome_unknown() => {
-                (Footprint::Uncertain, AuditResult::Unknown)
-            }
-            Err(_) => (before, AuditResult::Rejected),
+        let tracked = async {
+            // The caller may drop this future while the request is in flight.
+            let before = self.footprint.send_replace(Footprint::Uncertain);
+            let result = write.await;
+            self.footprint.send_replace(match &result {
+                Ok(_) => Footprint::Changed,
+                Err(error) if error.is_outcome_unknown() => Footprint::Uncertain,
+                Err(_) => before,
+            });
+            result
         };
-        self.footprint.send_replace(footprint);
-        let detail = result.as_ref().err().map(ToString::to_string).unwrap_or_default();
-        self.audit(record, audited, &detail).await;
-        result
-    }
-
-    /// Records the outcome of the whole job in the audit log.
-    pub async fn finish(&self, record: &AuditRecord, outcome: &JobOutcome) {
-        self.audit(record, outcome.audit_result(), &outcome.to_string()).await;
+        self.audited(record, tracked).await
     }
 
     /// Records that the job has observed that its writes are reverted.

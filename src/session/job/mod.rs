@@ -75,7 +75,10 @@ impl Job {
             let _running = RUNNING.read().await;
             let command = approved.plan().command.clone();
             let context = JobContext::new(services, command, sender, canceled);
-            let outcome = catch_panic("task", run(&context, &approved)).await;
+            let outcome = tokio::select! {
+                outcome = catch_panic("task", run(&context, &approved)) => outcome,
+                never = context.report_failovers() => match never {},
+            };
             let outcome = outcome.unwrap_or_else(|error| JobOutcome::Unknown(error.to_string()));
             context.send(JobEvent::Finished(outcome)).await;
         });

@@ -22,7 +22,7 @@ pub(super) async fn require_mountable(context: &JobContext, volume: &VolumeCopy)
 
 /// Returns the name of a service on any node, or of a container on this one, that may use `volume`.
 async fn find_user(context: &JobContext, volume: &VolumeCopy) -> Result<Option<String>> {
-    let manager = &context.manager;
+    let manager = context.manager();
     let mut reader = ServiceReader::default();
     let ((services, _), (nodes, _)) =
         tokio::try_join!(manager.services(&mut reader, false), manager.nodes())?;

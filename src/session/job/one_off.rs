@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use skep_action::{
-    audit::AuditRecord,
+    audit::{AuditRecord, Audited},
     execute::find,
     plan::{
         ReadBack, Target,
@@ -100,7 +100,7 @@ async fn prepare(context: &JobContext, one_off: &OneOff) -> Result<Option<String
     };
     // Finding the service by its ID also proves that the engine still serves the same Swarm.
     let planned = json!({ "TaskTemplate": one_off.source_template });
-    let reason = match find(&context.manager, &Target::Service(one_off.source.clone())).await {
+    let reason = match find(&context.manager(), &Target::Service(one_off.source.clone())).await {
         ReadBack::Found(current) => {
             if same_spec(&planned, &json!({ "TaskTemplate": current.spec["TaskTemplate"] })) {
                 return Ok(credentials);
@@ -122,7 +122,8 @@ async fn image_entrypoint(context: &JobContext, one_off: &OneOff) -> Option<Vec<
     if let Ok(Some(entrypoint)) = tokio::time::timeout(ENTRYPOINT_TIMEOUT, on_node).await {
         return Some(entrypoint);
     }
-    let on_manager = context.manager.image_entrypoint(&one_off.image);
+    let manager = context.manager();
+    let on_manager = manager.image_entrypoint(&one_off.image);
     tokio::time::timeout(ENTRYPOINT_TIMEOUT, on_manager).await.ok()?.ok()
 }
 
@@ -154,28 +155,56 @@ async fn create(
     let spec = spec.ok_or(JobOutcome::Canceled)?;
     let prepared = context.unless_canceled(prepare(context, one_off)).await;
     let credentials = prepared.ok_or(JobOutcome::Canceled)??;
-    context.audit(record, AuditResult::Sent, "").await;
-    let created = context.manager.create("services", &spec, credentials.as_deref()).await;
-    let reason = match created {
+    let creation = send_creation(context, one_off, &spec, credentials.as_deref());
+    match context.audited(record, creation).await {
+        Creation::Found(id) => Ok(id),
+        Creation::Rejected(error) => {
+            Err(JobOutcome::NotStarted(format!("the command was not started: {error}")))
+        }
+        Creation::Unknown(reason) => {
+            Err(JobOutcome::Unknown(format!("{reason}. {}", may_be_running(&one_off.name))))
+        }
+    }
+}
+
+/// What has become of the request that creates the service.
+enum Creation {
+    Found(ServiceId),
+    Rejected(EngineError),
+    Unknown(String),
+}
+
+impl Audited for Creation {
+    fn audit_entry(&self) -> (AuditResult, String) {
+        match self {
+            Self::Found(_) => (AuditResult::Applied, String::new()),
+            Self::Rejected(error) => (AuditResult::Rejected, error.to_string()),
+            Self::Unknown(reason) => (AuditResult::Unknown, reason.clone()),
+        }
+    }
+}
+
+async fn send_creation(
+    context: &JobContext,
+    one_off: &OneOff,
+    spec: &Value,
+    credentials: Option<&str>,
+) -> Creation {
+    let reason = match context.manager().create("services", spec, credentials).await {
         Ok(_) => "the service was created but can't be read back".to_owned(),
         // A name conflict means that a proxy has sent the request twice.
         Err(error @ EngineError::Api { status: 409, .. }) => error.to_string(),
         Err(error) if error.is_outcome_unknown() => error.to_string(),
-        Err(error) => {
-            context.audit(record, AuditResult::Rejected, &error.to_string()).await;
-            return Err(JobOutcome::NotStarted(format!("the command was not started: {error}")));
-        }
+        Err(error) => return Creation::Rejected(error),
     };
     let target = Target::New(StackObject::Service, one_off.name.clone());
     for _ in 0..LOOKUP_ATTEMPTS {
-        if let ReadBack::Found(document) = find(&context.manager, &target).await {
-            context.audit(record, AuditResult::Applied, "").await;
-            return Ok(document.target.id().into());
+        if let ReadBack::Found(document) = find(&context.manager(), &target).await {
+            return Creation::Found(document.target.id().into());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    context.audit(record, AuditResult::Unknown, &reason).await;
-    Err(JobOutcome::Unknown(format!("{reason}. {}", may_be_running(&one_off.name))))
+    Creation::Unknown(reason)
 }
 
 /// Polls the service's task until it ends, and announces it on `log` once it has a log.
@@ -259,10 +288,10 @@ async fn remove(context: &JobContext, name: &str, id: &ServiceId) {
         .with("service", name)
         .with("service_id", id.as_str());
     let remove = async {
-        let result = context.manager.remove("services", id.as_str()).await;
+        let result = context.manager().remove("services", id.as_str()).await;
         let target = Target::Service(id.clone());
         let is_gone =
-            result.is_err() && find(&context.manager, &target).await == ReadBack::NotFound;
+            result.is_err() && find(&context.manager(), &target).await == ReadBack::NotFound;
         if is_gone { Ok(()) } else { result }
     };
     if let Err(error) = context.write(&record, remove).await {

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use skep_cluster::{TaskId, Timestamp};
-use skep_engine::{LogFrame, LogRequest, Output};
+use skep_engine::{Engine, EngineError, LogFrame, LogRequest, Output};
 use tokio::sync::watch;
 
 use super::context::{JobContext, JobEvent, OutputLine};
@@ -71,15 +71,31 @@ async fn read(
     mut follow: Option<&mut watch::Receiver<LogState>>,
 ) -> Result<(), String> {
     let request = LogRequest { follow: follow.is_some(), tail: None, since: cursor.rewind() };
-    let opened = until_stopped(context.manager.task_logs(task, request), follow.as_deref_mut());
-    let mut stream = opened.await?.map_err(|error| error.to_string())?;
+    let manager = context.manager();
+    let opening = unless_replaced(context, &manager, manager.task_logs(task, request));
+    let opened = until_stopped(opening, follow.as_deref_mut());
+    let mut stream = opened.await??;
     loop {
-        let next = until_stopped(stream.next(), follow.as_deref_mut()).await?;
-        let Some(frames) = next.map_err(|error| error.to_string())? else { return Ok(()) };
+        let next = unless_replaced(context, &manager, stream.next());
+        let Some(frames) = until_stopped(next, follow.as_deref_mut()).await?? else {
+            return Ok(());
+        };
         let new = frames.into_iter().filter(|frame| cursor.is_new(frame));
         let lines =
             new.map(|frame| OutputLine { output: frame.output, text: frame.text }).collect();
         context.send(JobEvent::Lines { task: None, lines }).await;
+    }
+}
+
+/// Awaits a `request` to `manager`. A manager that hangs would otherwise hold back the output.
+async fn unless_replaced<T>(
+    context: &JobContext,
+    manager: &Engine,
+    request: impl Future<Output = Result<T, EngineError>>,
+) -> Result<T, String> {
+    tokio::select! {
+        result = request => result.map_err(|error| error.to_string()),
+        () = context.until_replaced(manager) => Err("the manager was lost".to_owned()),
     }
 }
 

@@ -1,6 +1,9 @@
 //! How a job ends. The outcome alone decides the exit code, the audit result and the UI's status.
 
-use skep_action::follow::{MaintenanceStatus, MaintenanceTracker};
+use skep_action::{
+    audit::Audited,
+    follow::{MaintenanceStatus, MaintenanceTracker},
+};
 use skep_cluster::AuditResult;
 
 /// How a job ended. Each text is a complete message for the user.
@@ -63,6 +66,12 @@ impl JobOutcome {
             Self::Unknown(_) => "outcome unknown",
             Self::Canceled => "canceled",
         }
+    }
+}
+
+impl Audited for JobOutcome {
+    fn audit_entry(&self) -> (AuditResult, String) {
+        (self.audit_result(), self.to_string())
     }
 }
 

@@ -14,10 +14,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use skep_action::plan::task::{ReadKind, RemotePath, VolumeRead};
 use skep_base::text::format_bytes;
-use skep_cluster::{
-    AuditResult,
-    volumes::{DirectoryListing, FileStart, MAX_LISTED_ARCHIVE_BYTES, VolumeContent},
-};
+use skep_cluster::volumes::{DirectoryListing, FileStart, MAX_LISTED_ARCHIVE_BYTES, VolumeContent};
 use skep_engine::{ArchiveStream, Engine, EngineError, HELPER_MOUNT};
 
 use super::{
@@ -68,20 +65,21 @@ pub(super) async fn run(context: &JobContext, read: &VolumeRead) -> JobOutcome {
         .with("path", read.path.as_str())
         .with("node", read.site.name.as_str())
         .with("node_id", read.site.id.as_str());
-    context.audit(&record, AuditResult::Sent, "").await;
 
     let reader = Reader { context, engine, read, owner: owner::unique() };
-    let result = reader.perform().await;
-    let is_interrupted = result.as_ref().is_err_and(|error| error.is::<Interrupted>());
-    let outcome =
-        result.map_or_else(|error| JobOutcome::NotStarted(format!("{error:#}")), JobOutcome::Done);
-    if let Err(error) = reader.remove_helpers().await {
-        let host = &read.site.name;
-        context
-            .warn(format!("a helper container may remain on {host} until the next read: {error}"))
-            .await;
-    }
-    context.finish(&record, &outcome).await;
+    let mut is_interrupted = false;
+    let work = async {
+        let result = reader.perform().await;
+        is_interrupted = result.as_ref().is_err_and(|error| error.is::<Interrupted>());
+        if let Err(error) = reader.remove_helpers().await {
+            let host = &read.site.name;
+            let warning =
+                format!("a helper container may remain on {host} until the next read: {error}");
+            context.warn(warning).await;
+        }
+        result.map_or_else(|error| JobOutcome::NotStarted(format!("{error:#}")), JobOutcome::Done)
+    };
+    let outcome = context.audited(&record, work).await;
     if is_interrupted { JobOutcome::Canceled } else { outcome }
 }
 

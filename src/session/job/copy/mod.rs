@@ -16,7 +16,11 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
-use skep_action::plan::task::{CopyDirection, FileCopy, RemotePath, TaskRefusal};
+use futures_util::FutureExt;
+use skep_action::{
+    audit::Audited,
+    plan::task::{CopyDirection, FileCopy, RemotePath, TaskRefusal},
+};
 use skep_base::text::{format_bytes, pluralize};
 use skep_cluster::AuditResult;
 use skep_engine::{ArchiveStream, Engine, EngineError};
@@ -55,14 +59,19 @@ pub(super) async fn run(context: &JobContext, copy: &FileCopy) -> JobOutcome {
     }
 
     let record = context.container_record("copy", &copy.container);
-    context.audit(&record, AuditResult::Sent, "").await;
-    let (preposition, result) = match copy.direction {
-        CopyDirection::FromTask => ("from", download(context, &engine, copy).await),
-        CopyDirection::ToTask => ("to", upload(context, &engine, copy).await),
+    let transfer = async {
+        match copy.direction {
+            CopyDirection::FromTask => download(context, &engine, copy).await,
+            CopyDirection::ToTask => upload(context, &engine, copy).await,
+        }
+    };
+    let CopyResult(result) = context.audited(&record, transfer.map(CopyResult)).await;
+    let preposition = match copy.direction {
+        CopyDirection::FromTask => "from",
+        CopyDirection::ToTask => "to",
     };
     match result {
         Ok(Copied { bytes, skipped, omitted }) => {
-            context.audit(&record, AuditResult::Applied, "").await;
             warn_about_special_files(context, skipped).await;
             let name = &copy.container.name;
             let copied = format!("copied {} {preposition} {name}", format_bytes(bytes));
@@ -72,21 +81,33 @@ pub(super) async fn run(context: &JobContext, copy: &FileCopy) -> JobOutcome {
             JobOutcome::Partial(format!("{copied}, but not {}", omitted.join(", or ")))
         }
         Err(error) => {
-            let is_partial = error.downcast_ref::<PartialUpload>().is_some();
-            let reason = format!("{error:#}");
-            let outcome = if is_partial {
-                JobOutcome::Unknown(reason)
-            } else {
-                JobOutcome::NotStarted(reason)
-            };
-            context.finish(&record, &outcome).await;
-            if error.downcast_ref::<Interrupted>().is_none() {
-                return outcome;
+            if !error.is::<Interrupted>() {
+                return failure(&error);
             }
-            if is_partial {
+            if error.is::<PartialUpload>() {
                 context.warn(PartialUpload.to_string()).await;
             }
             JobOutcome::Canceled
+        }
+    }
+}
+
+fn failure(error: &anyhow::Error) -> JobOutcome {
+    let reason = format!("{error:#}");
+    if error.is::<PartialUpload>() {
+        JobOutcome::Unknown(reason)
+    } else {
+        JobOutcome::NotStarted(reason)
+    }
+}
+
+struct CopyResult(Result<Copied>);
+
+impl Audited for CopyResult {
+    fn audit_entry(&self) -> (AuditResult, String) {
+        match &self.0 {
+            Ok(_) => (AuditResult::Applied, String::new()),
+            Err(error) => failure(error).audit_entry(),
         }
     }
 }

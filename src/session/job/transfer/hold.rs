@@ -34,12 +34,12 @@ const MAX_CONFLICTS: usize = 5;
 
 impl Run<'_> {
     async fn read_service(self, hold: &Hold) -> Result<Document> {
-        let target = Target::from(hold.id.clone());
+        let target = &Target::from(hold.id.clone());
         let started_at = Instant::now();
-        let manager = self.context.manager.connector();
         let mut has_prompted = false;
         loop {
-            match read(&self.context.manager, &target).await {
+            let manager = self.context.manager().connector().clone();
+            match self.context.read(|engine| async move { read(&engine, target).await }).await {
                 Ok(document) => return Ok(document),
                 Err(error)
                     if matches!(error, EngineError::NotFound { .. })
@@ -50,7 +50,7 @@ impl Run<'_> {
                 // Without a new login, a service that the transfer has stopped would stay down.
                 Err(_) if !has_prompted && manager.pending_login().is_some() => {
                     has_prompted = true;
-                    prompt_for_manager(std::slice::from_ref(manager)).await;
+                    prompt_for_manager(&[manager]).await;
                 }
                 Err(_) => self.pause().await?,
             }
@@ -71,8 +71,8 @@ impl Run<'_> {
             let record = AuditRecord::new(action, command)
                 .with("service", hold.name.as_str())
                 .with("service_id", hold.id.as_str());
-            let write =
-                self.context.manager.update_service(&hold.id, current.version, &spec, false);
+            let manager = self.context.manager();
+            let write = manager.update_service(&hold.id, current.version, &spec, false);
             let result = self.audited(record, write).await;
             // The labels show whether the update was applied. Each step of a hold sets different
             // labels, and the engine stores them unchanged.
@@ -82,6 +82,8 @@ impl Run<'_> {
                 _ if labels(&written.spec) == labels(&spec) => return Ok(written),
                 Ok(_) => bail!("{} was changed by someone else", hold.name),
                 Err(error) if error.downcast_ref() == Some(&EngineError::OutOfSequence) => {}
+                // The version in the request keeps a late write from being applied as well.
+                Err(_) if manager.endpoint() != self.context.manager().endpoint() => {}
                 Err(error) => return Err(error),
             }
         }

@@ -25,7 +25,6 @@ use skep_action::{
     audit::AuditRecord,
     plan::transfer::{Site, Transfer, TransferPlan},
 };
-use skep_cluster::AuditResult;
 use skep_engine::{Engine, EngineError};
 
 pub(super) use self::volume::find_volume;
@@ -83,18 +82,19 @@ pub(super) async fn run(context: &JobContext, plan: &TransferPlan) -> JobOutcome
     let accepts_losses = plan.accepts_losses;
     let run = Run { context, shielded: &shielded, id: &plan.id, owner: &owner, accepts_losses };
     let record = audit_record(context, transfer).with("transfer", plan.id.as_str());
-    context.audit(&record, AuditResult::Sent, "").await;
-    let result = match transfer {
-        Transfer::Backup(backup) => run.back_up(backup).boxed().await,
-        Transfer::Restore(restore) => run.restore(restore).boxed().await,
-        Transfer::Move(plan) => run.relocate(plan).boxed().await,
-        Transfer::UndoMove(plan) => run.undo_move(plan).boxed().await,
-        Transfer::CopyImage(copy) => run.copy_image(copy).boxed().await,
+    let mut is_interrupted = false;
+    let work = async {
+        let result = match transfer {
+            Transfer::Backup(backup) => run.back_up(backup).boxed().await,
+            Transfer::Restore(restore) => run.restore(restore).boxed().await,
+            Transfer::Move(plan) => run.relocate(plan).boxed().await,
+            Transfer::UndoMove(plan) => run.undo_move(plan).boxed().await,
+            Transfer::CopyImage(copy) => run.copy_image(copy).boxed().await,
+        };
+        is_interrupted = result.as_ref().is_err_and(|error| error.is::<Interrupted>());
+        result.map_or_else(|error| context.failure(format!("{error:#}")), JobOutcome::Done)
     };
-    let is_interrupted = result.as_ref().is_err_and(|error| error.is::<Interrupted>());
-    let outcome =
-        result.map_or_else(|error| context.failure(format!("{error:#}")), JobOutcome::Done);
-    context.finish(&record, &outcome).await;
+    let outcome = context.audited(&record, work).await;
     if !is_interrupted {
         return outcome;
     }

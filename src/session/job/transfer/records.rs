@@ -10,7 +10,7 @@ use super::{Run, on_site};
 
 impl Run<'_> {
     pub(super) async fn records(self) -> Result<Vec<StaleCopy>> {
-        let configs = self.context.manager.configs().await;
+        let configs = self.context.manager().configs().await;
         let (configs, _) = configs.context("can't read the records of stale copies")?;
         Ok(configs.items.iter().filter_map(StaleCopy::from_config).collect())
     }
@@ -44,7 +44,8 @@ impl Run<'_> {
             json!({ "Name": copy.config, "Labels": copy.labels(), "Data": STANDARD.encode(text) });
         let command = format!("docker config create {} -", copy.config);
         let record = AuditRecord::new("mark volume as stale", command).with("volume", volume);
-        let create = self.context.manager.create("configs", &spec, None);
+        let manager = self.context.manager();
+        let create = manager.create("configs", &spec, None);
         self.audited(on_site(record, site), create).await.map(drop)
     }
 
@@ -59,7 +60,8 @@ impl Run<'_> {
             if is_selected(&copy) {
                 let command = format!("docker config rm {}", copy.config);
                 let record = AuditRecord::new("unmark volume", command).with("volume", volume);
-                let remove = self.context.manager.remove("configs", &copy.config);
+                let manager = self.context.manager();
+                let remove = manager.remove("configs", &copy.config);
                 self.audited(on_site(record, site), remove).await?;
             }
         }

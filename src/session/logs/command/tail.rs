@@ -18,7 +18,7 @@ use tokio::{sync::mpsc, time::MissedTickBehavior};
 
 use crate::{
     access::panics::WorkSet,
-    connection::one_shot::wait_for_replacement,
+    connection::replacement::wait_for_replacement,
     logs::{
         access::LogAccess,
         command::{
