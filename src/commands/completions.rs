@@ -62,7 +62,7 @@ pub fn complete_names(args: impl Iterator<Item = OsString>) -> bool {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     if let (Some(query), Ok(runtime)) = (query, runtime) {
         let names = runtime.block_on(async { tokio::time::timeout(TIMEOUT, query.names()).await });
-        let _ = print(&names.ok().flatten().unwrap_or_default().concat());
+        let _ = print(names.ok().flatten().unwrap_or_default().concat());
         runtime.shutdown_background();
     }
     true

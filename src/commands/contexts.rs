@@ -10,7 +10,7 @@ use crate::shared::{output::print, table::format_columns};
 
 pub async fn run(file: &ConfigFile) -> Result<u8> {
     let env = |name: &str| std::env::var(name).ok();
-    print(&contexts_text(&probe_contexts(file, &DockerDir::find(env), env).await)).map(|()| 0)
+    print(contexts_text(&probe_contexts(file, &DockerDir::find(env), env).await)).map(|()| 0)
 }
 
 /// A Docker context, or a cluster from the config file.

@@ -93,12 +93,12 @@ pub async fn run(cx: &CommandContext<'_>, args: &DfArgs) -> Result<u8> {
         rows.push(Row { host: store.node_label(&id), id, usage, machine });
     }
     if args.json {
-        print(&json_text(&json!({ "nodes": Vec::from_iter(rows.iter().map(row_json)) })))?;
+        print(json_text(&json!({ "nodes": Vec::from_iter(rows.iter().map(row_json)) })))?;
     } else {
-        print(&table(&rows))?;
+        print(table(&rows))?;
         for row in &rows {
             print_findings(&row.host, &row.usage)?;
-            for shortage in row.shortages(cx.thresholds.full_percent.into()) {
+            for shortage in row.shortages(cx.thresholds.full_percent) {
                 print_wrapped(&format!("\n{}\n", clean(&shortage)))?;
             }
         }
@@ -131,7 +131,7 @@ pub fn print_findings(host: &str, usage: &Result<DiskUsage, String>) -> Result<(
         }
         Ok(usage) => {
             for log in usage.unrotated_logs() {
-                print(&format!("\n{}\n", clean(&log.rotation_advice(host))))?;
+                print(format!("\n{}\n", clean(&log.rotation_advice(host))))?;
             }
         }
     }

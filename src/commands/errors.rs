@@ -63,9 +63,9 @@ pub async fn run(cx: &CommandContext<'_>, args: &ErrorsArgs) -> Result<u8> {
 
     let coverage = session.evaluate(|store| Coverage::of(&results, store)).await?;
     if args.json {
-        print(&json_text(&to_json(&results, &coverage, args.warnings, now)))?;
+        print(json_text(&to_json(&results, &coverage, args.warnings, now)))?;
     } else {
-        print(&table(&results, args.warnings, now))?;
+        print(table(&results, args.warnings, now))?;
         print_wrapped(&footer(&results, &coverage, now))?;
     }
     Ok(if coverage.is_complete { 0 } else { FAILED })

@@ -164,7 +164,7 @@ async fn send_samples(targets: Vec<NamedTarget>, cluster: String) -> Result<u8> 
             Ok(()) => format!("{}: sent", target.name),
             Err(error) => format!("{}: failed: {error}", target.name),
         };
-        print(&format!("{}\n", clean(&line)))?;
+        print(format!("{}\n", clean(&line)))?;
     }
     Ok(if results.iter().all(Result::is_ok) { 0 } else { FAILED })
 }

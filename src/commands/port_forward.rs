@@ -86,7 +86,7 @@ async fn print_events(
                     let local = port.local;
                     let name = clean(name);
                     let remote = port.remote;
-                    print(&format!("Forwarding 127.0.0.1:{local} -> {name}:{remote}\n"))?;
+                    print(format!("Forwarding 127.0.0.1:{local} -> {name}:{remote}\n"))?;
                 }
             }
             ForwardEvent::Task { name, host } => {

@@ -103,7 +103,7 @@ pub async fn run(cx: &CommandContext<'_>, args: &PruneArgs) -> Result<u8> {
         outline.warnings.push((Severity::Note, advice.into()));
     }
     if is_empty && !args.json {
-        print(&format!("{}\n", clean(&plan.summary())))?;
+        print(format!("{}\n", clean(&plan.summary())))?;
         print_notices(&Vec::from_iter(outline.warnings.iter().map(|(_, text)| text.clone())));
     }
     let reviewer = Reviewer {
@@ -117,12 +117,12 @@ pub async fn run(cx: &CommandContext<'_>, args: &PruneArgs) -> Result<u8> {
         None => None,
     };
     if args.json {
-        print(&json_text(&to_json(&plan, progress.as_ref())))?;
+        print(json_text(&to_json(&plan, progress.as_ref())))?;
     }
     if let Some(progress) = &progress
         && !args.json
     {
-        print(&format!("{}\n", progress.summary()))?;
+        print(format!("{}\n", progress.summary()))?;
     }
 
     if !plan.skipped.is_empty() && !args.confirm.dry_run {

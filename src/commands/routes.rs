@@ -34,11 +34,11 @@ pub async fn run(cx: &CommandContext<'_>, args: &RoutesArgs) -> Result<u8> {
     let routes = session.store().route_statuses();
     print_notices(&session.store().skipped_route_files());
     if args.json {
-        print(&json_text(&json!({ "routes": routes.iter().map(to_json).collect::<Vec<_>>() })))
+        print(json_text(&json!({ "routes": routes.iter().map(to_json).collect::<Vec<_>>() })))
     } else if routes.is_empty() {
         print("No service publishes a port or has a Traefik router.\n")
     } else {
-        print(&table(&routes)).and_then(|()| print_wrapped(&details(&routes)))
+        print(table(&routes)).and_then(|()| print_wrapped(&details(&routes)))
     }
     .exit_code(UNKNOWN)?;
     Ok(if routes.iter().any(|route| !route.faults.is_empty()) { BROKEN } else { 0 })

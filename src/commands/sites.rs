@@ -70,12 +70,12 @@ pub async fn run(cx: &CommandContext<'_>, args: &SitesArgs) -> Result<u8> {
     print_notices(&gaps);
     if args.json {
         let sites = Vec::from_iter(rows.iter().map(to_json));
-        print(&json_text(&json!({ "seconds": periods[0].as_secs(), "sites": sites, "gaps": gaps })))
+        print(json_text(&json!({ "seconds": periods[0].as_secs(), "sites": sites, "gaps": gaps })))
     } else if rows.is_empty() {
         print("No service publishes a port or has a Traefik router.\n")
     } else {
         let rows = SiteRow::fold_port_ranges(rows.clone());
-        print(&table(&rows, &chart_period, snapshot.at))
+        print(table(&rows, &chart_period, snapshot.at))
             .and_then(|()| print_wrapped(&footnotes(&rows, &period)))
     }
     .exit_code(UNKNOWN)?;

@@ -96,7 +96,7 @@ pub async fn run(cli: &Cli, file: Result<ConfigFile, ConfigError>, json: bool) -
     }
 
     if json {
-        print(&json_text(&to_json(&checks)))?;
+        print(json_text(&to_json(&checks)))?;
     } else {
         print_wrapped(&to_text(&checks))?;
     }

@@ -129,13 +129,9 @@ pub async fn run(cx: &CommandContext<'_>, args: &ImagesArgs) -> Result<u8> {
     let disks = futures_util::future::join_all(reads).await;
     let images = inventory.rules.summarize(&inventory.listings);
     if args.json {
-        print(&json_text(&to_json(&inventory, &images, &disks)))?;
+        print(json_text(&to_json(&inventory, &images, &disks)))?;
     } else {
-        print(&format!(
-            "{}\n{}",
-            image_table(&inventory, &images),
-            node_table(&inventory, &disks)
-        ))?;
+        print(format!("{}\n{}", image_table(&inventory, &images), node_table(&inventory, &disks)))?;
         for node in &inventory.nodes {
             if let Some(usage) = inventory.usage.get(node) {
                 print_findings(&inventory.session.store().node_label(node), usage)?;

@@ -83,7 +83,7 @@ pub async fn run(cx: &CommandContext<'_>, args: &NetworkCheckArgs) -> Result<u8>
         .or_exit(check_networks(manager, session.nodes(), &ids, runs))
         .await?
         .exit_code(UNKNOWN)?;
-    if args.json { print(&json_text(&to_json(&report))) } else { print_wrapped(&to_text(&report)) }
+    if args.json { print(json_text(&to_json(&report))) } else { print_wrapped(&to_text(&report)) }
         .exit_code(UNKNOWN)?;
     Ok(match report.status() {
         NetworkStatus::Healthy => 0,

@@ -49,7 +49,7 @@ pub fn print_wrapped(text: &str) -> Result<()> {
 /// Like [`print_wrapped`] for the concatenation of `parts`, each of which is printed in its style.
 pub fn print_styled(parts: &[(Style, &str)]) -> Result<()> {
     if !io::stdout().is_terminal() {
-        return print(&String::from_iter(parts.iter().map(|(_, text)| *text)));
+        return print(String::from_iter(parts.iter().map(|(_, text)| *text)));
     }
     // The text is sanitized first, because that would also disable the styles.
     let styled = |(style, text): &(Style, &str)| {

@@ -67,7 +67,7 @@ impl NodeRemoval {
         };
 
         let progress = apply(cx, approved, &self.session, &self.engines).await;
-        print(&format!("{}\n", clean(&progress.summary())))?;
+        print(format!("{}\n", clean(&progress.summary())))?;
         Ok(if progress.is_success() { 0 } else { FAILED })
     }
 }

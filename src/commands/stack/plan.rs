@@ -78,7 +78,7 @@ pub(super) async fn run(
             Disclosure::AsOnScreen => stack_plan_json(&plan),
             Disclosure::HarmlessOnly => stack_plan_json(&plan.for_storage()),
         };
-        print(&json_text(&document))?;
+        print(json_text(&document))?;
     } else {
         print_plan(&outline)?;
     }

@@ -249,7 +249,7 @@ impl ProgressLog {
 
     /// Prints a line. The operation continues if printing fails, for example on a full disk.
     pub fn print_line(&mut self, line: &str) {
-        if let Err(error) = print(&format!("{}\n", clean(line)))
+        if let Err(error) = print(format!("{}\n", clean(line)))
             && !std::mem::replace(&mut self.has_print_failed, true)
         {
             print_error(&error);

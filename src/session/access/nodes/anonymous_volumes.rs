@@ -163,7 +163,7 @@ impl Reader<'_> {
         stopping: &BTreeMap<Arc<str>, StoppingTask>,
         declared: &DeclaredVolumes,
     ) -> ContainerVolumes {
-        let mut by_node: BTreeMap<NodeId, Vec<(Arc<str>, BTreeSet<String>)>> = BTreeMap::new();
+        let mut by_node: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
         for (container, task) in stopping {
             let paths = task.anonymous_volumes(declared.get(&task.image).map_or(&[], |p| p));
             if !paths.is_empty() {
