@@ -27,7 +27,7 @@ pub async fn apply(
     audit: &Audit,
     cluster: &str,
 ) -> SwarmReport {
-    let change = approved.change();
+    let change = approved.plan();
     let engine = engine.for_writing(approved.grant());
     let send = async {
         match change {

@@ -29,7 +29,7 @@ fn open_page(read_only: bool, worker_token: &str) -> Driver {
 
 fn changes(driver: &Driver) -> Vec<&SwarmChange> {
     let changes = driver.effects.iter().filter_map(|effect| match effect {
-        Effect::Session(_, Command::ChangeSwarm(approved)) => Some(approved.change()),
+        Effect::Session(_, Command::ChangeSwarm(approved)) => Some(approved.plan()),
         _ => None,
     });
     changes.collect()

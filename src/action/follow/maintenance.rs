@@ -99,7 +99,7 @@ impl MaintenanceTracker {
             started_at: now,
             awaited: None,
             failure: None,
-            goal: approved.goal().clone(),
+            goal: approved.plan().goal.clone(),
             approved,
             timeout,
             pending: None,
@@ -118,7 +118,7 @@ impl MaintenanceTracker {
     }
 
     pub fn title(&self) -> &str {
-        self.approved.title()
+        &self.approved.plan().title
     }
 
     pub fn operation(&self) -> &Maintenance {

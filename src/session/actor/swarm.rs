@@ -36,7 +36,7 @@ impl Actor {
         let swarm = self.swarm.clone();
         let out = self.out.clone();
         tokio::spawn(async move {
-            let change = approved.change().clone();
+            let change = approved.plan().clone();
             let result = match engine {
                 Ok(engine) => {
                     let endpoint = engine.endpoint().to_string();
@@ -63,7 +63,7 @@ impl Actor {
         if grant.cluster() != approved.grant().cluster() {
             return Err("the plan is for a different cluster");
         }
-        match approved.change() {
+        match approved.plan() {
             SwarmChange::RotateToken { .. } => manager.cloned().ok_or("no manager is connected"),
             SwarmChange::Unlock { endpoint, .. } => (self.managers.candidates(None).into_iter())
                 .map(|(_, engine)| engine)
@@ -81,7 +81,7 @@ async fn send(
     cluster: &str,
 ) -> Result<SwarmReport, Outcome> {
     // The probe also negotiates the API version, which no connection has done for a locked manager.
-    if let SwarmChange::Unlock { .. } = approved.change() {
+    if let SwarmChange::Unlock { .. } = approved.plan() {
         match engine.probe(wall_clock).await {
             Err(EngineError::Locked { .. }) => {}
             Err(error) => return Err(Outcome::Rejected(error.brief())),

@@ -17,7 +17,7 @@ use skep_cluster::{
 
 use super::{ShellRefusal, TaskContainer};
 use crate::plan::{
-    review::{ApprovalError, ConfirmMode, Confirmation, OutlineLine, PlanOutline},
+    review::{ApprovalError, Approved, ConfirmMode, Confirmation, OutlineLine, PlanOutline},
     risk::Severity,
 };
 
@@ -126,21 +126,17 @@ pub struct ForwardPlan {
 }
 
 /// A forward that may run. Only a [`ForwardPlan`] and a grant can create it.
-#[derive(Clone, Debug)]
-pub struct ApprovedForward {
-    plan: ForwardPlan,
-    /// Shared by all clones, so that a confirmation reaches the running forward.
-    allows_helper: Arc<AtomicBool>,
-}
+pub type ApprovedForward = Approved<ForwardPlan, HelperConsent>;
+
+/// Whether a forward may start helper containers. Clones share it, so that a later confirmation
+/// reaches the running forward.
+#[derive(Clone, Debug, Default)]
+pub struct HelperConsent(Arc<AtomicBool>);
 
 impl ApprovedForward {
-    pub fn plan(&self) -> &ForwardPlan {
-        &self.plan
-    }
-
     /// Returns true if the forward may start helper containers.
     pub fn allows_helper(&self) -> bool {
-        self.allows_helper.load(Ordering::Relaxed)
+        self.grant().0.load(Ordering::Relaxed)
     }
 
     /// Allows the forward to start helper containers from now on.
@@ -152,9 +148,9 @@ impl ApprovedForward {
         grant: &ShellGrant,
         confirmation: &Confirmation,
     ) -> Result<(), ApprovalError> {
-        let mode = ConfirmMode::Yes.for_grant(grant, &self.plan.target.name);
-        mode.check(self.plan.cluster, grant, confirmation)?;
-        self.allows_helper.store(true, Ordering::Relaxed);
+        let mode = ConfirmMode::Yes.for_grant(grant, &self.plan().target.name);
+        mode.check(self.plan().cluster, grant, confirmation)?;
+        self.grant().0.store(true, Ordering::Relaxed);
         Ok(())
     }
 }
@@ -228,7 +224,7 @@ impl ForwardPlan {
         grant: &ShellGrant,
         confirmation: &Confirmation,
     ) -> Result<ApprovedForward, ApprovalError> {
-        let approved = ApprovedForward { plan: self, allows_helper: Arc::default() };
+        let approved = Approved::with_grant(self, HelperConsent::default());
         approved.allow_helper(grant, confirmation)?;
         Ok(approved)
     }
@@ -242,7 +238,7 @@ impl ForwardPlan {
         grant: &ShellGrant,
     ) -> Result<ApprovedForward, ApprovalError> {
         ConfirmMode::Yes.check(self.cluster, grant, &Confirmation::Yes)?;
-        Ok(ApprovedForward { plan: self, allows_helper: Arc::default() })
+        Ok(Approved::with_grant(self, HelperConsent::default()))
     }
 }
 

@@ -9,7 +9,7 @@ use skep_cluster::{
 
 use crate::plan::{
     object::Outcome,
-    review::{ApprovalError, ConfirmMode, Confirmation, PlanOutline},
+    review::{ApprovalError, Approved, ConfirmMode, Confirmation, PlanOutline},
     risk::Severity,
 };
 
@@ -93,29 +93,16 @@ impl TokenRotation {
         confirmation: &Confirmation,
     ) -> Result<ApprovedSwarmChange, ApprovalError> {
         self.confirm.check(self.cluster, grant, confirmation)?;
-        Ok(ApprovedSwarmChange { change: self.change.clone(), grant: grant.clone() })
+        Ok(Approved::with_grant(self.change.clone(), grant.clone()))
     }
 }
 
-/// A change that the user has confirmed.
-#[derive(Clone, Debug)]
-pub struct ApprovedSwarmChange {
-    change: SwarmChange,
-    grant: WriteGrant,
-}
+pub type ApprovedSwarmChange = Approved<SwarmChange, WriteGrant>;
 
 impl ApprovedSwarmChange {
     /// Approves an unlock. Entering the key is the confirmation.
     pub fn unlock(grant: &WriteGrant, endpoint: String, key: UnlockKey) -> Self {
-        Self { change: SwarmChange::Unlock { endpoint, key }, grant: grant.clone() }
-    }
-
-    pub fn change(&self) -> &SwarmChange {
-        &self.change
-    }
-
-    pub fn grant(&self) -> &WriteGrant {
-        &self.grant
+        Self::with_grant(SwarmChange::Unlock { endpoint, key }, grant.clone())
     }
 }
 

@@ -344,27 +344,13 @@ impl MaintenancePlan {
         if self.is_empty() {
             return Err(ApprovalError::NotApplicable);
         }
-        Ok(ApprovedMaintenance { cluster: self.cluster, title: self.title, goal: self.goal })
+        Ok(Approved::new(self))
     }
 }
 
-/// A maintenance plan that the user has confirmed. Only [`MaintenancePlan::approve`] can create it.
-#[derive(Clone, Debug)]
-pub struct ApprovedMaintenance {
-    cluster: ClusterNo,
-    title: String,
-    goal: Goal,
-}
+pub type ApprovedMaintenance = Approved<MaintenancePlan>;
 
 impl ApprovedMaintenance {
-    pub fn title(&self) -> &str {
-        &self.title
-    }
-
-    pub fn goal(&self) -> &Goal {
-        &self.goal
-    }
-
     /// Plans one of the operation's writes. The plan is empty if the write does not apply.
     pub(crate) fn plan_write(
         &self,
@@ -373,6 +359,6 @@ impl ApprovedMaintenance {
         store: &Store,
     ) -> Approved<Plan> {
         let change = Change::Maintenance(write);
-        Approved::new(Plan::new(self.cluster, &[document], &change, store))
+        Approved::new(Plan::new(self.plan().cluster, &[document], &change, store))
     }
 }

@@ -1,5 +1,7 @@
 //! The confirmation that a plan requires, and the proof that the user has given it.
 
+use std::sync::Arc;
+
 use skep_cluster::grant::{ClusterNo, Grant};
 
 /// The kind of confirmation that a plan requires.
@@ -75,16 +77,30 @@ pub enum ApprovalError {
 }
 
 /// A plan that the user has confirmed. Executors accept only this type, which a plan's `approve`
-/// method returns in exchange for a grant and a confirmation.
+/// method returns in exchange for a grant and a confirmation. `G` is the permission that the
+/// executor takes from the approval, if it has none of its own.
 #[derive(Clone, Debug)]
-pub struct Approved<P>(Box<P>);
+pub struct Approved<P, G = ()> {
+    plan: Arc<P>,
+    grant: G,
+}
 
 impl<P> Approved<P> {
     pub(in crate::plan) fn new(plan: P) -> Self {
-        Self(Box::new(plan))
+        Self::with_grant(plan, ())
+    }
+}
+
+impl<P, G> Approved<P, G> {
+    pub(in crate::plan) fn with_grant(plan: P, grant: G) -> Self {
+        Self { plan: Arc::new(plan), grant }
     }
 
     pub fn plan(&self) -> &P {
-        &self.0
+        &self.plan
+    }
+
+    pub fn grant(&self) -> &G {
+        &self.grant
     }
 }

@@ -23,16 +23,16 @@ use crate::{
             Document, Target,
             command::{quote_arg, update_command},
         },
-        review::{ApprovalError, Confirmation, StackAction},
+        review::{ApprovalError, Approved, Confirmation, StackAction},
         risk::Risk,
     },
     spec::{StackObject, mask_text},
 };
 
-/// A stack plan that the user has confirmed. Only [`StackPlan::approve`] creates this type.
+/// The steps of a confirmed stack plan that are applied together.
 #[derive(Clone, Debug)]
 pub struct ApprovedStack {
-    plan: Arc<StackPlan>,
+    approved: Approved<StackPlan>,
     /// The indexes of the steps to apply, if the plan is applied in stages.
     only_steps: Option<Range<usize>>,
     /// See [`Self::hold`].
@@ -54,7 +54,7 @@ impl StackPlan {
         if !self.can_be_applied() {
             return Err(ApprovalError::NotApplicable);
         }
-        Ok(ApprovedStack { plan: Arc::new(self), only_steps: None, held: Arc::default() })
+        Ok(ApprovedStack { approved: Approved::new(self), only_steps: None, held: Arc::default() })
     }
 
     /// Makes the plan compare existing secrets with their files even if it writes nothing else.
@@ -260,7 +260,7 @@ fn existing_target(kind: StackObject, id: &str) -> Target {
 
 impl ApprovedStack {
     pub fn plan(&self) -> &StackPlan {
-        &self.plan
+        self.approved.plan()
     }
 
     /// Returns the steps to apply.
@@ -270,7 +270,7 @@ impl ApprovedStack {
 
     /// Returns the steps that were applied earlier, and the steps to apply.
     pub(crate) fn split_steps(&self) -> (Vec<Step>, Vec<Step>) {
-        let mut earlier = self.plan.steps();
+        let mut earlier = self.plan().steps();
         let range = self.only_steps.clone().unwrap_or(0..earlier.len());
         earlier.truncate(range.end);
         let steps = earlier.split_off(range.start.min(earlier.len()));
@@ -279,7 +279,7 @@ impl ApprovedStack {
 
     /// Returns the part of the approval that applies only the steps in `range`.
     pub(crate) fn only_steps(&self, range: Range<usize>) -> Self {
-        Self { plan: Arc::clone(&self.plan), only_steps: Some(range), held: Arc::default() }
+        Self { approved: self.approved.clone(), only_steps: Some(range), held: Arc::default() }
     }
 
     /// Keeps `guard` alive until every clone of this stage is dropped. The tracker keeps one clone
@@ -290,7 +290,7 @@ impl ApprovedStack {
 
     /// Returns the placeholder ID that the CLI was given for an object that the plan creates.
     pub fn placeholder_id(&self, kind: StackObject, name: &str) -> Option<&str> {
-        let mut changes = self.plan.changes.iter();
+        let mut changes = self.plan().changes.iter();
         let change = changes.find(|change| change.kind == kind && change.name == name)?;
         match &change.write.target {
             WriteTarget::New(id) => Some(id),

@@ -107,7 +107,7 @@ impl SwarmPopup {
 
     /// Shows that `approved` is being applied.
     pub(crate) fn show_progress(&mut self, approved: &ApprovedSwarmChange) {
-        let progress = match approved.change() {
+        let progress = match approved.plan() {
             SwarmChange::RotateToken { .. } => {
                 // The old token must not be copied while it is being replaced.
                 self.settings = None;

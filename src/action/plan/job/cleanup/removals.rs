@@ -19,7 +19,7 @@ use super::{
     disk_notes::DiskNotes,
     keep::{KeepReason, KeepRules, MissingSpecs},
 };
-use crate::plan::review::{ApprovalError, ConfirmMode, Confirmation};
+use crate::plan::review::{ApprovalError, Approved, ConfirmMode, Confirmation};
 
 /// An object that takes up space on a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -182,23 +182,7 @@ pub struct CleanupPlan {
     pub known_users: Vec<ServiceId>,
 }
 
-/// A cleanup plan that the user has confirmed. Only [`CleanupPlan::approve`] can create one.
-#[derive(Clone, Debug)]
-pub struct ApprovedCleanup {
-    plan: CleanupPlan,
-    grant: CleanupGrant,
-}
-
-impl ApprovedCleanup {
-    pub fn plan(&self) -> &CleanupPlan {
-        &self.plan
-    }
-
-    /// Returns the grant that the plan was approved with.
-    pub fn grant(&self) -> &CleanupGrant {
-        &self.grant
-    }
-}
+pub type ApprovedCleanup = Approved<CleanupPlan, CleanupGrant>;
 
 impl CleanupPlan {
     /// Plans the removal of every image on `nodes` that `rules` don't keep.
@@ -363,7 +347,7 @@ impl CleanupPlan {
         if self.is_blocked_by_containers {
             return Err(ApprovalError::NotApplicable);
         }
-        Ok(ApprovedCleanup { plan: self, grant: grant.clone() })
+        Ok(Approved::with_grant(self, grant.clone()))
     }
 }
 

@@ -69,13 +69,7 @@ pub enum ProbeId {
 #[error("Too many probes: skep runs at most {MAX_PROBES}, one for each node of each network.")]
 pub struct TooManyProbes;
 
-/// A probe plan that the user has confirmed. Only [`ProbePlan::approve`] can create one.
-#[derive(Clone, Debug)]
-pub struct ApprovedProbes {
-    plan: ProbePlan,
-    grant: ShellGrant,
-    confirmation: Confirmation,
-}
+pub type ApprovedProbes = Approved<ProbePlan>;
 
 impl ProbePlan {
     /// The side effects to show before the probes run.
@@ -192,7 +186,7 @@ impl ProbePlan {
         confirmation: &Confirmation,
     ) -> Result<ApprovedProbes, ApprovalError> {
         self.confirm.check(self.cluster, grant, confirmation)?;
-        Ok(ApprovedProbes { plan: self, grant: grant.clone(), confirmation: confirmation.clone() })
+        Ok(Approved::new(self))
     }
 }
 
@@ -208,15 +202,15 @@ fn sources<'s>(store: &'s Store, network: &'s Network) -> Vec<(&'s NodeId, &'s T
 
 impl ApprovedProbes {
     pub fn probes(&self) -> &[PlannedProbe] {
-        &self.plan.probes
+        &self.plan().probes
     }
 
     pub fn ports(&self) -> Option<&PortTargets> {
-        self.plan.ports.as_ref()
+        self.plan().ports.as_ref()
     }
 
     pub fn listeners(&self) -> &[ShellPlan] {
-        &self.plan.listeners
+        &self.plan().listeners
     }
 
     /// Returns the shell command that connects to the published ports on `node`'s host, or `None`
@@ -240,11 +234,13 @@ impl ApprovedProbes {
         debug_image: Option<String>,
     ) -> Result<Approved<ShellPlan>, String> {
         let shell = match id {
-            ProbeId::Network(index) => self.plan.probes.get(index).map(|probe| probe.shell.clone()),
-            ProbeId::Listeners(index) => self.plan.listeners.get(index).cloned().map(Ok),
+            ProbeId::Network(index) => {
+                self.plan().probes.get(index).map(|probe| probe.shell.clone())
+            }
+            ProbeId::Listeners(index) => self.plan().listeners.get(index).cloned().map(Ok),
         };
         let mut shell = shell.ok_or("not part of the plan")??;
         shell.debug_image = debug_image;
-        shell.approve(&self.grant, &self.confirmation).map_err(|error| error.to_string())
+        Ok(Approved::new(shell))
     }
 }

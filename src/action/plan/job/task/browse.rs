@@ -58,7 +58,7 @@ impl VolumeAccess {
         if !is_same_copy || matches!(read.kind, ReadKind::CopyTo(_)) {
             return None;
         }
-        Some(ApprovedTaskPlan { plan: plan(self.cluster, read).ok()? })
+        Some(ApprovedTaskPlan::new(plan(self.cluster, read).ok()?))
     }
 }
 

@@ -54,21 +54,12 @@ pub enum TaskRequest {
     Browse(VolumeRead),
 }
 
-/// A task plan that the user has confirmed. Only [`TaskPlan::approve`] can create one, and it can't
-/// be cloned, so one confirmation runs the operation once.
-#[derive(Debug)]
-pub struct ApprovedTaskPlan {
-    plan: TaskPlan,
-}
+pub type ApprovedTaskPlan = Approved<TaskPlan>;
 
 impl ApprovedTaskPlan {
-    pub fn plan(&self) -> &TaskPlan {
-        &self.plan
-    }
-
     /// Returns the commands that the plan runs in existing containers.
     pub fn shells(&self) -> Vec<Approved<ShellPlan>> {
-        let TaskOperation::ExecAll(shells) = &self.plan.operation else { return Vec::new() };
+        let TaskOperation::ExecAll(shells) = &self.plan().operation else { return Vec::new() };
         shells.iter().map(|shell| Approved::new(shell.clone())).collect()
     }
 }
@@ -160,7 +151,7 @@ impl TaskPlan {
             grant,
             confirmation,
         )?;
-        Ok(ApprovedTaskPlan { plan: self })
+        Ok(Approved::new(self))
     }
 }
 
