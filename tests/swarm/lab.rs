@@ -98,6 +98,11 @@ impl Lab {
         Self::launch(configured_engines().split_whitespace().next().unwrap_or_default(), size)
     }
 
+    /// Starts a single manager with the newest engine, for features that older leaders drop.
+    pub fn with_newest_engine() -> Self {
+        Self::launch("sid", [1, 0])
+    }
+
     /// Makes the node's join attempts stall. It can fetch the root certificate and its own
     /// certificate, but all later connections to the manager are dropped.
     pub fn break_joins(&self, node: u32) {

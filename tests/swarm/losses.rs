@@ -97,7 +97,7 @@ pub fn slow_stop_never_overlaps_its_replacement(lab: &Lab) {
          --mount src=slowdb,dst=/data --constraint {PIN} lab/app:1.0 sh -c"
     );
     lab.docker(1, &Vec::from_iter(create.split_whitespace().chain([script])));
-    lab.wait_for_replicas("slowdb", "1/1");
+    lab.wait_for_replicas("slowdb", "1");
 
     expect_stop(lab, "slowdb", || expect(lab, 1, "service update slowdb --env-add A=0 --detach"));
     expect(lab, 0, "service update slowdb --env-add A=0");

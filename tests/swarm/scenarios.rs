@@ -109,7 +109,7 @@ pub const REGULAR: &[Scenario] = &[
         "losses: a prune keeps the volumes of every spec",
         stored_data::prune_keeps_the_volumes_of_every_spec,
     ),
-    shared(
+    custom(
         "losses: an incomplete backup or export fails",
         stored_data::incomplete_backups_and_exports_fail,
     ),

@@ -68,7 +68,8 @@ pub fn prune_keeps_the_volumes_of_every_spec(lab: &Lab) {
     lab.docker(1, &["volume", "rm", "slot-1"]);
 }
 
-pub fn incomplete_backups_and_exports_fail(lab: &Lab) {
+pub fn incomplete_backups_and_exports_fail() {
+    let lab = &Lab::with_newest_engine();
     let archive = lab.path("incomplete.tgz").display().to_string();
 
     // The engine's archive leaves out a path of over 4,096 bytes. No call gets such a path here.
@@ -76,7 +77,6 @@ pub fn incomplete_backups_and_exports_fail(lab: &Lab) {
         busybox mkdir outer; busybox mv $name outer; busybox mv outer $name; done";
     run_with_volume(lab, "deep", nest);
     expect(lab, 1, &format!("volume backup deep --node node1 --yes -o {archive}"));
-    lab.docker(1, &["volume", "rm", "deep"]);
 
     // A helper that mounts a cluster volume gets a new, empty local volume.
     let access = json!({ "Scope": "single", "Sharing": "onewriter", "MountVolume": {} });
@@ -85,10 +85,8 @@ pub fn incomplete_backups_and_exports_fail(lab: &Lab) {
     expect(lab, 1, "volume files csi --node node1 --yes");
     expect(lab, 1, &format!("volume backup csi --yes -o {archive}"));
     assert!(!has_local_volume(lab, "csi"));
-    lab.docker(1, &["volume", "rm", "--force", "csi"]);
 
     // A stack file can't state a subpath.
-    run_with_volume(lab, "nested", "busybox mkdir /v/db");
     let mount = json!({ "Type": "volume", "Source": "nested", "Target": "/v", "VolumeOptions": { "Subpath": "db" } });
     let spec = json!({
         "Name": "part_db",
@@ -97,9 +95,5 @@ pub fn incomplete_backups_and_exports_fail(lab: &Lab) {
         "TaskTemplate": { "ContainerSpec": { "Image": "lab/app:1.0", "Mounts": [mount] } },
     });
     assert_eq!(lab.request(1, "POST", "/services/create", &spec).0, 201);
-    let has_subpath =
-        lab.request(1, "GET", "/services/part_db", &json!(null)).1.to_string().contains("Subpath");
-    expect(lab, i32::from(has_subpath), "stack export part");
-    expect(lab, 0, "service rm part_db --yes");
-    lab.docker(1, &["volume", "rm", "nested"]);
+    assert!(expect(lab, 1, "stack export part").contains("Subpath"));
 }

@@ -8,7 +8,10 @@ use skep_action::plan::{OriginalPolicy, StackPlan, overrides_original};
 use skep_cluster::Service;
 use skep_config::FailOn;
 use skep_session::{
-    Needs, StackRequest, direct::WaitOptions, lifecycle::Request, terminal::Interrupted,
+    Needs, StackRequest,
+    direct::WaitOptions,
+    lifecycle::{Request, SecretCheck},
+    terminal::Interrupted,
 };
 
 use super::{plan::StackFiles, rollback};
@@ -62,7 +65,8 @@ pub(super) async fn run(
     ];
     check_detach(options.detach, &needs_waiting)?;
     let timeout = Some(parse_timeout(&options.timeout)?);
-    let deploy = files.options(cx, options.check_secrets).await?;
+    let secrets = if options.check_secrets { SecretCheck::Write } else { SecretCheck::Skip };
+    let deploy = files.options(cx, secrets).await?;
 
     let wait = WaitOptions {
         timeout,

@@ -8,7 +8,7 @@ use skep_cluster::spec::Disclosure;
 use skep_config::FailOn;
 use skep_session::{
     DeployFlags, Needs, StackRequest,
-    lifecycle::{Attendance, Proposal, Request, StackOptions, State},
+    lifecycle::{Attendance, Proposal, Request, SecretCheck, StackOptions, State},
     terminal::ExitSignals,
 };
 
@@ -50,17 +50,13 @@ impl StackFiles {
     pub(super) async fn options(
         &self,
         cx: &CommandContext<'_>,
-        checks_secrets: bool,
+        secrets: SecretCheck,
     ) -> Result<StackOptions> {
         let mut deploy =
             self.flags.options(self.name.clone(), self.files.clone()).exit_code(USAGE)?;
         deploy.buffer_pipes().await?;
         let request = StackRequest::Deploy(Box::new(deploy), self.flags.rotation());
-        Ok(StackOptions {
-            request,
-            canary: self.flags.canary.then(|| cx.canary_watch()),
-            checks_secrets,
-        })
+        Ok(StackOptions { request, canary: self.flags.canary.then(|| cx.canary_watch()), secrets })
     }
 }
 
@@ -97,7 +93,7 @@ pub(super) async fn run(
 /// Plans a deploy, and stops before its confirmation.
 async fn plan(cx: &CommandContext<'_>, files: &StackFiles) -> Result<(PlanOutline, StackPlan)> {
     // Only a write can compare a secret that has no hash.
-    let request = Request::Stack(files.options(cx, false).await?);
+    let request = Request::Stack(files.options(cx, SecretCheck::Hashes).await?);
     let mut session = cx.open_for_plan(Needs::specs()).await?;
     let mut operation = session.new_operation(&request, Attendance::Unattended).await?;
     let sources = read_sources(cx, Duration::ZERO);

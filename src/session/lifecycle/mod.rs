@@ -43,7 +43,7 @@ pub use self::{
     reads::{Read, Reading, Situation},
     request::{
         Adjustment, Attendance, ChangeRequest, Intent, RegistryOptions, RegistryUse, Request,
-        Scope, StackOptions,
+        Scope, SecretCheck, StackOptions,
     },
     revision::Revision,
     runner::{Busy, Output, Progress, Report, Runner, StackOperation, UnwrittenTarget},

@@ -98,14 +98,25 @@ pub struct StackOptions {
     pub request: StackRequest,
     /// For a canary rollout, how long each task is monitored.
     pub canary: Option<Duration>,
-    /// Compare secrets with their files even if nothing else is written.
-    pub checks_secrets: bool,
+    pub secrets: SecretCheck,
+}
+
+/// How existing secrets are compared with their files if a deploy changes nothing else.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SecretCheck {
+    /// They are not compared.
+    Skip,
+    /// Only those with a stored hash are compared, which needs no write.
+    Hashes,
+    /// The engine compares them too.
+    Write,
 }
 
 impl From<StackRequest> for StackOptions {
     fn from(request: StackRequest) -> Self {
-        let checks_secrets = matches!(request, StackRequest::Deploy(..));
-        Self { request, canary: None, checks_secrets }
+        let is_deploy = matches!(request, StackRequest::Deploy(..));
+        let secrets = if is_deploy { SecretCheck::Write } else { SecretCheck::Hashes };
+        Self { request, canary: None, secrets }
     }
 }
 

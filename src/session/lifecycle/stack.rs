@@ -8,7 +8,7 @@ use skep_action::{
 };
 use skep_cluster::{STACK_LABEL, Store, grant::ClusterNo};
 
-use super::{Adjustment, OperationError, Read, StackOptions};
+use super::{Adjustment, OperationError, Read, SecretCheck, StackOptions};
 use crate::StackRequest;
 
 /// The objects that a plan depends on, by their IDs. Each has its name, and its spec if that matters.
@@ -67,8 +67,16 @@ impl StackDraft {
             plan = StackPlan::new(cluster, &recording, store);
         }
 
-        if self.options.checks_secrets {
-            plan.check_secrets();
+        match self.options.secrets {
+            SecretCheck::Write => plan.check_secrets(),
+            SecretCheck::Hashes => {}
+            SecretCheck::Skip => {
+                recording.ignore_changed_secrets();
+                let unchecked = StackPlan::new(cluster, &recording, store);
+                if unchecked.steps().is_empty() {
+                    return unchecked;
+                }
+            }
         }
         plan
     }
@@ -136,7 +144,7 @@ impl StackDraft {
         if applied < total {
             return true;
         }
-        self.options.checks_secrets = false;
+        self.options.secrets = SecretCheck::Hashes;
         matches!(self.options.request, StackRequest::Deploy(..))
     }
 

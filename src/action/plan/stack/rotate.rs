@@ -104,6 +104,11 @@ impl Recording {
         changed
     }
 
+    /// Lets the deploy go ahead although the file of a secret has changed.
+    pub fn ignore_changed_secrets(&mut self) {
+        self.blockers.retain(|blocker| !matches!(blocker, Blocker::SecretChanged { .. }));
+    }
+
     /// Points services at `name-hash` for each rotated secret. New versions are created only for
     /// those in `requested`, which holds full names or keys from the Compose files.
     fn rotate_secrets(&mut self, requested: &[String]) {
