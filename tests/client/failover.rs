@@ -207,6 +207,7 @@ async fn followed_log_moves_to_another_manager_without_repeating_a_line() {
         command.args(["-H", &proxy.endpoint().to_string()]);
     }
     command.args(["logs", "shop_web", "--follow", "--tail", "1", "--json"]);
+    command.stderr(std::process::Stdio::piped());
     let mut child =
         command.stdout(std::process::Stdio::piped()).kill_on_drop(true).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
@@ -224,13 +225,19 @@ async fn followed_log_moves_to_another_manager_without_repeating_a_line() {
     tokio::time::timeout(LONG_TIMEOUT, resumed.recv())
         .await
         .expect("a stream on the other manager");
-    let switched_at = crate::live::now().to_string();
+    // The probe of a manager has a deadline of five seconds, which the streams must outlast.
+    let well_after_switch = crate::live::now().add_nanos(8_000_000_000).to_string();
     loop {
         let line = lines.next_line().await.unwrap().unwrap();
         let entry: serde_json::Value = serde_json::from_str(&line).unwrap();
         assert!(seen.insert(line), "{entry}");
-        if entry["at"].as_str().unwrap() > switched_at.as_str() {
+        if entry["at"].as_str().unwrap() > well_after_switch.as_str() {
             break;
         }
     }
+
+    child.start_kill().unwrap();
+    let notices = String::from_utf8(child.wait_with_output().await.unwrap().stderr).unwrap();
+    let (_, since_switch) = notices.split_once("Continuing with").unwrap();
+    assert_eq!(since_switch.lines().count(), 1, "{notices}");
 }
