@@ -42,7 +42,7 @@ impl CleanupExecutor {
             return RemovalReport { index, outcome, audit_error: None };
         };
         let engine = engine.for_cleanup(self.approved.grant());
-        let send = send(&engine, &removal.object);
+        let send = Box::pin(send(&engine, &removal.object));
         let (outcome, audit_error) = self.audit.write(&self.swarm, removal.into(), send).await;
         RemovalReport { index, outcome, audit_error }
     }

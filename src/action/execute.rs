@@ -1,6 +1,7 @@
 //! Applies approved plans. Each step is a single write that is never applied twice.
 
 use std::{
+    pin::Pin,
     sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
@@ -273,7 +274,12 @@ impl Executor {
         }
     }
 
-    pub(super) async fn apply_write(&self, step: &Step) -> Outcome {
+    /// The future is boxed, because each caller that wraps it would have a copy on the stack.
+    pub(super) fn apply_write(&self, step: &Step) -> Pin<Box<impl Future<Output = Outcome>>> {
+        Box::pin(self.write_and_verify(step))
+    }
+
+    async fn write_and_verify(&self, step: &Step) -> Outcome {
         // The engine doesn't check the version when it removes a service, so compare specs first.
         if step.change.is_removal() && step.target.node().is_none() && is_standalone_removal(step) {
             match self.find(step).await {

@@ -35,7 +35,7 @@ pub async fn apply(
             SwarmChange::Unlock { key, .. } => unlock(&engine, key).await,
         }
     };
-    let (outcome, audit_error) = audit.write(cluster, change.into(), send).await;
+    let (outcome, audit_error) = audit.write(cluster, change.into(), Box::pin(send)).await;
     SwarmReport { change: change.clone(), outcome, audit_error }
 }
 

@@ -24,8 +24,9 @@ fn run_with_volume(lab: &Lab, volume: &str, script: &str) {
 }
 
 fn has_local_volume(lab: &Lab, name: &str) -> bool {
-    let names = lab.docker(1, &["volume", "ls", "--quiet", "--filter", "driver=local"]);
-    names.lines().any(|listed| listed == name)
+    // The engine applies no filter to cluster volumes.
+    let volumes = lab.docker(1, &["volume", "ls", "--format", "{{.Driver}} {{.Name}}"]);
+    volumes.lines().any(|listed| listed == format!("local {name}"))
 }
 
 /// Waits until Swarm has stopped the containers that have `volume`, and removes them.

@@ -202,6 +202,7 @@ impl JobContext {
         record: &AuditRecord,
         write: impl Future<Output = Result<T, EngineError>>,
     ) -> Result<T, EngineError> {
+        let write = Box::pin(write);
         let tracked = async {
             // The caller may drop this future while the request is in flight.
             let before = self.footprint.send_replace(Footprint::Uncertain);

@@ -156,7 +156,7 @@ async fn create(
     let prepared = context.unless_canceled(prepare(context, one_off)).await;
     let credentials = prepared.ok_or(JobOutcome::Canceled)??;
     let creation = send_creation(context, one_off, &spec, credentials.as_deref());
-    match context.audited(record, creation).await {
+    match context.audited(record, Box::pin(creation)).await {
         Creation::Found(id) => Ok(id),
         Creation::Rejected(error) => {
             Err(JobOutcome::NotStarted(format!("the command was not started: {error}")))

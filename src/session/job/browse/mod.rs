@@ -79,7 +79,7 @@ pub(super) async fn run(context: &JobContext, read: &VolumeRead) -> JobOutcome {
         }
         result.map_or_else(|error| JobOutcome::NotStarted(format!("{error:#}")), JobOutcome::Done)
     };
-    let outcome = context.audited(&record, work).await;
+    let outcome = context.audited(&record, Box::pin(work)).await;
     if is_interrupted { JobOutcome::Canceled } else { outcome }
 }
 

@@ -65,7 +65,7 @@ pub(super) async fn run(context: &JobContext, copy: &FileCopy) -> JobOutcome {
             CopyDirection::ToTask => upload(context, &engine, copy).await,
         }
     };
-    let CopyResult(result) = context.audited(&record, transfer.map(CopyResult)).await;
+    let CopyResult(result) = context.audited(&record, transfer.map(CopyResult).boxed()).await;
     let preposition = match copy.direction {
         CopyDirection::FromTask => "from",
         CopyDirection::ToTask => "to",
