@@ -172,6 +172,7 @@ async fn yes_does_not_create_a_service_with_an_empty_password() {
         ("environment: [T_PASSWORD]", 1),
         ("command: [redis-server, --requirepass, '${T_VAR}']", 1),
         ("environment: ['ADMIN_PASSWORD=${T_VAR:-}']", 0),
+        ("environment: ['PASSWORD_MIN_LENGTH=${T_VAR}']", 0),
         ("environment: ['GREETING=${T_VAR}', T_DEBUG]", 0),
         ("environment: ['DB_URL=postgres://shop:quince7@db/${T_VAR}']", 0),
         ("command: [serve, --password, quince7, --name, '${T_VAR}']", 0),

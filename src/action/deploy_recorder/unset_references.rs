@@ -97,10 +97,21 @@ fn required_variables(setting: &ComposeSetting, value: &Value) -> BTreeSet<Strin
     }
 }
 
+/// A value that looks like a secret only under the name of one.
+const SAMPLE: &str = "sample7";
+/// The last words of names that configure passwords or tokens, such as `PASSWORD_MIN_LENGTH`.
+const PROPERTY_WORDS: [&str; 8] =
+    ["ENABLED", "EXPIRY", "LENGTH", "LIFETIME", "POLICY", "ROUNDS", "TIMEOUT", "TTL"];
+
+fn names_password(name: &str) -> bool {
+    let last_word = name.rsplit(['_', '.', '-']).next().unwrap_or(name);
+    let is_property = PROPERTY_WORDS.iter().any(|word| word.eq_ignore_ascii_case(last_word));
+    !is_property && looks_secret(name, SAMPLE)
+}
+
 /// Returns true if `variable` stands for a password, by its name or by its position in `value`.
 fn is_password(variable: &str, setting: &ComposeSetting, value: &Value) -> bool {
-    const SAMPLE: &str = "sample7";
-    if looks_secret(variable, SAMPLE) {
+    if names_password(variable) {
         return true;
     }
 
@@ -123,7 +134,7 @@ fn is_password(variable: &str, setting: &ComposeSetting, value: &Value) -> bool 
     | ComposeSetting::ServiceLabel(name) = setting
         && with_variable_as("").is_empty()
     {
-        return looks_secret(name, SAMPLE);
+        return names_password(name);
     }
     filled.contains(SAMPLE) && !mask_text(&filled).contains(SAMPLE)
 }

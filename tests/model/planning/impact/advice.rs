@@ -117,6 +117,20 @@ fn label_for_all_data_is_not_advised_if_another_mount_has_some() {
 }
 
 #[test]
+fn refusal_names_a_service_that_uses_another_copy_of_the_volume() {
+    let refusal_with_cron_on = |node: &str| {
+        let mut setup = Setup::new(1, &[volume()]);
+        let mounts = setup.cluster.last().mounts.clone();
+        setup.cluster = setup.cluster.service("cron", 1);
+        setup.cluster.last().mounts = mounts;
+        setup.cluster.tasks.last_mut().unwrap().node = Some(node.into());
+        format!("{:?}", setup.losses(&setup.plan(&Change::Force)))
+    };
+    assert!(refusal_with_cron_on("id-of-m1").contains("cron"));
+    assert!(!refusal_with_cron_on("id-of-w1").contains("cron"));
+}
+
+#[test]
 fn wording_of_refusals() {
     let mut text = String::new();
     for (name, setup, change) in refusals() {

@@ -13,7 +13,10 @@ use skep_cluster::{
 };
 
 use super::{DataCheck, homes::Homes};
-use crate::plan::risk::{Addition, Advice, Starts};
+use crate::plan::{
+    effects::running_tasks,
+    risk::{Addition, Advice, Starts},
+};
 
 /// The maximum number of nodes that the advice excludes one by one, or offers to choose from.
 const MAX_LISTED_NODES: usize = 6;
@@ -149,7 +152,30 @@ impl DataCheck<'_> {
         if may_be_shared && left.iter().all(|home| home.facts(store).is_none()) {
             advice.push(declare_shared);
         }
+        advice.extend(left.iter().find_map(|home| self.advice_about_other_copy(home)));
         advice
+    }
+
+    /// Points out that a pin to `home` would keep the service apart from another user of its volume.
+    fn advice_about_other_copy(&self, home: &Location) -> Option<Advice> {
+        let Storage::Local(volume) = &home.storage else { return None };
+        let store = self.store;
+        for other in store.services_with_volume(volume) {
+            let tasks = running_tasks(other, store);
+            let nodes = BTreeSet::from_iter(tasks.iter().filter_map(|task| task.node.as_ref()));
+            if other.id != self.change.service.id
+                && !nodes.contains(&home.node)
+                && let Some(node) = nodes.first()
+            {
+                return Some(Advice::Manual(format!(
+                    "{} uses another copy on {}. To share one, pin both to its node and pass \
+                     --fail-on never once.",
+                    other.name,
+                    store.node_label(node)
+                )));
+            }
+        }
+        None
     }
 
     fn has_one_home(&self, left: &BTreeSet<&NodeId>, homes: &Homes<'_>) -> bool {
