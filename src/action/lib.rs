@@ -16,8 +16,8 @@
 //!
 //! `spec`, `compose`, `plan` and `follow` perform no I/O, so the UI may use them.
 //!
-//! A plan's warning is a variant of `Risk`. `plan/risk` has its text and its severity. Most
-//! warnings are raised in `plan/effects`, and those about a whole stack in `plan/stack`.
+//! A plan's `Warning` gets its text and its severity where it is detected. Most
+//! warnings are built in `plan/effects`, and those about a whole stack in `plan/stack`.
 //! `plan/review/outline` has the verdict, the table and the kind of confirmation, and
 //! `plan/object/command` builds the equivalent `docker` command.
 //!

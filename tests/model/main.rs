@@ -7,6 +7,7 @@ mod support;
 
 pub mod compose;
 pub mod diagnosis;
+mod expected_warning;
 mod golden;
 pub mod monitor;
 pub mod operations;

@@ -3,7 +3,9 @@
 use serde_json::{Value, json};
 use skep::{
     action::{
-        plan::{KnownObjects, RecordedWrite, Recording, StackPlan, StackWarning, WriteTarget},
+        plan::{
+            KnownObjects, RecordedWrite, Recording, StackPlan, Warning, WarningId, WriteTarget,
+        },
         spec::StackObject,
     },
     cluster::grant::ClusterNo,
@@ -51,7 +53,7 @@ fn spec(name: &str, replicas: u64, tag: &str, secret: Option<&str>) -> Value {
 }
 
 /// Returns a deploy that updates all nine services and undoes a rotation in three of them.
-fn deploy(warnings: Vec<StackWarning>) -> Recording {
+fn deploy(warnings: Vec<Warning>) -> Recording {
     let mut known_objects = KnownObjects::default();
     let secret = json!({ "Name": format!("{STACK}_mq_password") });
     known_objects.insert(StackObject::Secret, object_json("secret", secret.clone()));
@@ -78,7 +80,7 @@ fn deploy(warnings: Vec<StackWarning>) -> Recording {
     }
 }
 
-fn with_plan(warnings: Vec<StackWarning>) -> Driver {
+fn with_plan(warnings: Vec<Warning>) -> Driver {
     let mut driver = Driver::new(&swarm(), false);
     driver.keys(&format!(":stack deploy compose.yml {STACK}<enter>"));
     record(&mut driver, Ok(deploy(warnings)));
@@ -123,8 +125,13 @@ fn verdict_and_danger_stay_in_sight_while_the_details_scroll() {
 
 #[test]
 fn warnings_and_notes_that_do_not_fit_are_counted_and_are_in_the_details() {
-    let cautions = (0..12).map(|n| StackWarning::Docker(format!("caution-{n}-end")));
-    let notes = (0..12).map(|n| StackWarning::UnusedNetworks(vec![format!("note-{n}-end")]));
+    let cautions = (0..12).map(|n| Warning::caution(WarningId::Docker, format!("caution-{n}-end")));
+    let notes = (0..12).map(|n| {
+        Warning::note(
+            WarningId::UnusedNetworks,
+            format!("Networks that no service uses are not created: note-{n}-end"),
+        )
+    });
     let mut driver = with_plan(cautions.chain(notes).collect());
     let summary = driver.screen(80, 24);
     assert!(summary.contains("more warnings in the details"), "{summary}");

@@ -7,7 +7,7 @@ use skep::{
     action::{
         plan::{
             Document, KnownObjects, PastDeploy, PastService, ReadBack, RecordedWrite, Recording,
-            SkipReason, StackPlan, StackWarning, Target, WriteTarget,
+            SkipReason, StackPlan, Target, WriteTarget, docker_warning,
         },
         spec::StackObject,
     },
@@ -75,7 +75,7 @@ fn deploy() -> Recording {
             write(service, new("r4"), spec("shop_mail", "mail:1", 2)),
         ],
         known_objects: known_objects(),
-        warnings: vec![StackWarning::Docker("Ignoring unsupported options: build".into())],
+        warnings: vec![docker_warning("Ignoring unsupported options: build".into())],
         command: "docker stack deploy --compose-file compose.yml -- shop".into(),
         ..Recording::default()
     }
@@ -641,11 +641,7 @@ fn stack_rolls_back_to_an_earlier_deploy() {
         changes: vec![format!("web: image shop_web:3 → {image}")],
         is_undone: false,
         is_policy_only: false,
-        skipped: vec![StackWarning::Skipped {
-            kind: StackObject::Service,
-            name: "shop_mail".into(),
-            reason: SkipReason::CreatedLater,
-        }],
+        skipped: vec![SkipReason::CreatedLater.warning(StackObject::Service, "shop_mail")],
     };
     let deploys = vec![past(7_200, Some("ann"), "shop_web:2"), past(90_000, None, "shop_web:1")];
     driver.send(Event::PastDeploys(token, Ok(deploys)));

@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     compose::{Attachment, Conversion},
-    plan::{ComposeSetting, Recording, StackWarning, UnsetReference},
+    plan::{ComposeSetting, Recording, UnsetReference, Warning, WarningId},
 };
 
 /// The project name for a stack whose own name Compose would reject, such as `Shop`. It is replaced
@@ -137,7 +137,9 @@ pub(super) async fn record(
     // Compose calls `version` obsolete, but files for `docker stack deploy` may need it.
     let notices = compose.messages(&output.stderr).into_iter();
     let notices: BTreeSet<String> = notices.filter(|line| !line.contains("is obsolete")).collect();
-    recording.warnings.extend(notices.into_iter().map(StackWarning::Docker));
+    recording
+        .warnings
+        .extend(notices.into_iter().map(|line| Warning::caution(WarningId::Docker, line)));
     recording.command = deploy.command();
     Ok(recording)
 }

@@ -44,8 +44,8 @@ use self::{
 use crate::{
     compose::compose_spec_keys,
     plan::{
-        Recording, StackWarning, container_names, ignored_key_warnings, separate_harmless_keys,
-        unused_networks,
+        Recording, Warning, WarningId, container_names, ignored_key_warnings,
+        separate_harmless_keys, unused_networks,
     },
     spec::StackObject,
 };
@@ -84,11 +84,14 @@ pub async fn record(engine: &Engine, deploy: &DeployOptions) -> Result<Recording
     recording.warnings.extend(files.iter().copied().flat_map(ignored_key_warnings));
     let unused = unused_networks(all_or_none);
     if !unused.is_empty() {
-        recording.warnings.push(StackWarning::UnusedNetworks(unused));
+        let text = format!("Networks that no service uses are not created: {}", unused.join(", "));
+        recording.warnings.push(Warning::note(WarningId::UnusedNetworks, text));
     }
 
     let unset = variables.find_unset(deploy, &files).await;
-    recording.warnings.extend((!unset.is_empty()).then_some(StackWarning::UnsetVariables(unset)));
+    if !unset.is_empty() {
+        recording.warnings.push(Warning::caution(WarningId::UnsetVariables, unset.to_string()));
+    }
     let is_unset = |_: &_, name: &str| variables.is_unset(name);
     recording.unset_references = unset_references::find(&deploy.stack, &files, is_unset, is_unset);
     let loaded = variables.iter().map(|(name, value)| (name.clone(), value.clone()));
@@ -132,7 +135,8 @@ async fn record_files(
     };
     if let Some(waited) = wait_for_pending_removal(engine, &recording).await {
         recording = record_once(engine, deploy, variables, detach).await?;
-        recording.warnings.push(StackWarning::WaitedForRemoval { duration: waited });
+        let text = format!("The stack was just removed. Its last tasks took {waited} to stop.");
+        recording.warnings.push(Warning::note(WarningId::WaitedForRemoval, text));
     }
     recording.foreign_networks = foreign_networks(engine, &recording).await;
     resolve_network_names(engine, &mut recording).await;

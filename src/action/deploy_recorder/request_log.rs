@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::{
     plan::{
-        Credentials, KnownObjects, RecordedWrite, Recording, StackWarning, WriteTarget, id_of,
+        Credentials, KnownObjects, RecordedWrite, Recording, WriteTarget, docker_warning, id_of,
         name_of, stand_ins_for_removed_secrets,
     },
     spec::StackObject,
@@ -106,7 +106,7 @@ impl RequestLog {
             writes: self.writes.clone(),
             known_objects: self.read.clone(),
             unresolved: self.unresolved.clone(),
-            warnings: warnings.into_iter().map(StackWarning::from_docker).collect(),
+            warnings: warnings.into_iter().map(docker_warning).collect(),
             ..Recording::default()
         }
     }

@@ -27,6 +27,5 @@ mod review;
 mod risk;
 mod stack;
 
-pub(crate) use self::effects::placement::explain_shortage;
-pub(crate) use self::risk::message::describe_paused_nodes;
+pub(crate) use self::effects::{describe_paused_nodes, placement::explain_shortage};
 pub use self::{change::*, effects::*, input::*, job::*, object::*, review::*, risk::*, stack::*};

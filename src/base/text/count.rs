@@ -7,9 +7,10 @@ pub fn pluralize(n: impl TryInto<u64>, singular: &str, plural: &str) -> String {
 }
 
 /// Joins up to four names, such as `a, b, c, d and 4 more`.
-pub fn name_list<'n>(names: impl IntoIterator<Item = &'n str>) -> String {
+pub fn name_list(names: impl IntoIterator<Item: AsRef<str>>) -> String {
     const MAX_NAMES: usize = 4;
-    let names: Vec<&str> = names.into_iter().collect();
+    let names = Vec::from_iter(names);
+    let names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
     match names.split_at_checked(MAX_NAMES) {
         Some((shown, rest @ [_, ..])) => format!("{} and {} more", shown.join(", "), rest.len()),
         _ => names.join(", "),

@@ -4,7 +4,8 @@ use std::io::IsTerminal;
 
 use anyhow::{Context, Result, anyhow};
 use skep_action::plan::{
-    task::{CopyDirection, TaskOperation, TaskPlan, TaskRequest, TaskWarning},
+    WarningId,
+    task::{CopyDirection, TaskOperation, TaskPlan, TaskRequest},
     transfer::{Transfer, TransferRequest},
 };
 use skep_cluster::{
@@ -279,10 +280,9 @@ async fn check_files(plan: &mut TaskPlan, args: ConfirmArgs) -> Result<()> {
 /// # Errors
 /// Returns that rejection, which the command reports after the backup.
 fn defer_doubt(reviewer: &mut Reviewer, plan: &TaskPlan, store: &Store) -> Result<()> {
+    let doubts = [WarningId::DataLeftBehind, WarningId::MayLackData, WarningId::CopySuperseded];
     let mut undoubted = plan.clone();
-    undoubted
-        .warnings
-        .retain(|w| !matches!(w, TaskWarning::Transfer(w) if w.is_doubt_about_copy()));
+    undoubted.warnings.retain(|warning| !doubts.contains(&warning.id));
     if undoubted.warnings.len() == plan.warnings.len()
         || reviewer.check_warnings(&undoubted.outline(store)).is_err()
     {

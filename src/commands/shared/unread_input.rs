@@ -2,7 +2,7 @@
 
 use std::io::IsTerminal;
 
-use skep_action::plan::task::{TaskOperation, TaskPlan, TaskWarning};
+use skep_action::plan::task::{INPUT_IGNORED, TaskOperation, TaskPlan};
 
 use crate::shared::output::print_notices;
 
@@ -32,7 +32,7 @@ impl UnreadInput {
     /// Prints the warning if input has arrived since the plan was made.
     pub fn check_again(self) {
         if self.needs_check && is_input_waiting() {
-            print_notices(&[TaskWarning::InputIgnored.to_string()]);
+            print_notices(&[INPUT_IGNORED.to_owned()]);
         }
     }
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use skep_action::{
     plan::{
-        CanaryError, Change, Document, FlagError, NodeChange, Notation, Plan, ResolvedImage, Risk,
-        ServiceHistory, Target, update_policy,
+        CanaryError, Change, Document, FlagError, NodeChange, Notation, Plan, ResolvedImage,
+        ServiceHistory, Target, Warning, WarningId, update_policy,
     },
     spec::image::{drops_only_digest, image_of},
 };
@@ -373,7 +373,7 @@ fn plan_change(
 }
 
 /// Returns what becomes of skep's connection once the manager `connected` is demoted.
-fn connection_risk(connected: &NodeId, Situation { store, managers }: Situation<'_>) -> Risk {
+fn connection_risk(connected: &NodeId, Situation { store, managers }: Situation<'_>) -> Warning {
     let can_take_over = |manager: &&ManagerStatus| {
         manager.node.as_deref() != Some(connected.as_str())
             && matches!(
@@ -381,9 +381,9 @@ fn connection_risk(connected: &NodeId, Situation { store, managers }: Situation<
                 Reachability::Ready { .. } | Reachability::InUse { .. }
             )
     };
-    match Vec::from_iter(managers.iter().filter(can_take_over)).as_slice() {
-        [manager] => Risk::ConnectionMoves { to: Some(manager.endpoint.clone()) },
-        [_, ..] => Risk::ConnectionMoves { to: None },
+    let successor = match Vec::from_iter(managers.iter().filter(can_take_over)).as_slice() {
+        [manager] => manager.endpoint.as_str(),
+        [_, ..] => "another one",
         [] => {
             let others = store.nodes().filter(|node| {
                 node.manager.is_some()
@@ -393,7 +393,14 @@ fn connection_risk(connected: &NodeId, Situation { store, managers }: Situation<
             let mut other_managers: Vec<String> =
                 others.map(|node| node.hostname.to_string()).collect();
             other_managers.sort_unstable();
-            Risk::ConnectionLost { other_managers }
+            let text = format!(
+                "skep will lose its only connection to this Swarm. First connect to another \
+                 manager with -H: {}.",
+                other_managers.join(", ")
+            );
+            return Warning::danger(WarningId::ConnectionLost, text);
         }
-    }
+    };
+    let text = format!("skep is connected to this manager and will switch to {successor}.");
+    Warning::note(WarningId::ConnectionMoves, text)
 }

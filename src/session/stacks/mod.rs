@@ -12,7 +12,8 @@ use skep_action::{
     execute::find,
     plan::{
         ContentRequest, KnownObjects, OriginalPolicy, PastDeploy, PlanOutline, ReadBack, Recording,
-        Rotation, SilenceRequest, StackPlan, StackWarning, Step, Target, WrittenObjects, id_of,
+        Rotation, SilenceRequest, StackPlan, Step, Target, Warning, WarningId, WrittenObjects,
+        credentials_lost, id_of,
     },
     spec::StackObject,
 };
@@ -249,9 +250,7 @@ impl StackRequest {
                 let mut recording = Recording::rollback(&step.name, &written, &found);
                 recording.command =
                     format!("# recreate service {} from its last spec", shell_quote(&step.name));
-                recording
-                    .warnings
-                    .push(StackWarning::CredentialsLost { service: step.name.clone() });
+                recording.warnings.push(credentials_lost(&step.name));
                 Ok(recording)
             }
             Self::PastDeploy(past) => {
@@ -288,7 +287,9 @@ async fn record_removal(engine: &Engine, stack: &str) -> Result<Recording, Recor
         in_use.extend(engine.network_in_use(id_of(network)).await.ok().flatten());
     }
     let mut recording = Recording::removal(stack, objects);
-    recording.warnings.extend(in_use.into_iter().map(StackWarning::NetworkInUse));
+    for network in in_use {
+        recording.warnings.push(Warning::caution(WarningId::NetworkInUse, network.to_string()));
+    }
     Ok(recording)
 }
 

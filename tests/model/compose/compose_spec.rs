@@ -10,7 +10,7 @@ use skep::{
         follow::{PlanStatus, PlanTracker, StopCause},
         plan::{
             Blocker, Condition, ConfirmMode, Confirmation, Dependency, DependencyFailure,
-            Recording, Severity, StackPlan, StackWarning, WriteTarget, WrittenObjects,
+            Recording, Severity, StackPlan, Warning, WriteTarget, WrittenObjects, docker_warning,
             separate_harmless_keys,
         },
         spec::StackObject,
@@ -23,6 +23,7 @@ use crate::{
     cluster_fixture::{Cluster, NOW, cluster},
     compose::stacks::{existing_object, write},
     diagnosis::wiring,
+    expected_warning::{assert_warnings, expected},
 };
 
 fn convert(mut service: Value) -> Conversion {
@@ -66,11 +67,9 @@ fn every_dropped_key_is_named() {
         "networks": { "default": { "ipv4_address": "10.1.0.5" } },
         "deploy": { "resources": { "reservations": { "devices": [{ "count": 1 }] } } },
     }));
-    let dropped = conversion.warnings.iter().map(|warning| match warning {
-        StackWarning::DroppedKey { key, objects } if objects == &["web"] => {
-            (key.as_str(), warning.severity())
-        }
-        other => panic!("{other:?}"),
+    let dropped = conversion.warnings.iter().map(|warning| {
+        assert!(expected!(DroppedKey, "from web.").matches(warning), "{warning:?}");
+        (warning.subject.as_deref().unwrap(), warning.severity)
     });
     let expected = [
         ("an empty entrypoint", Severity::Caution),
@@ -157,9 +156,8 @@ fn dependency_that_must_complete_warns_only_if_it_always_restarts() {
             "migrate": { "image": "a", "restart": restart },
             "web": { "image": "a", "restart": "always", "depends_on": { "migrate": { "condition": "service_completed_successfully" } } },
         } });
-        let expected = StackWarning::NeverCompletes { service: "shop_migrate".into() };
-        let expected = Vec::from_iter(is_endless.then_some(expected));
-        assert_eq!(Conversion::new("shop", &project).warnings, expected);
+        let expected = is_endless.then_some(expected!(NeverCompletes, "shop_migrate"));
+        assert_warnings(&Conversion::new("shop", &project).warnings, expected);
     }
 }
 
@@ -278,7 +276,7 @@ fn prune_keeps_services_of_inactive_profiles() {
     deploy.keep_inactive(&["shop_db".to_owned(), "shop_migrate".to_owned()].into());
     let plan = plan(&deploy, &shop(TaskState::Complete));
     assert_eq!(stages(&plan), [["shop_api"]]);
-    assert_eq!(plan.warnings, [StackWarning::InactiveServices(vec!["shop_db".into()])]);
+    assert_warnings(&plan.warnings, [expected!(InactiveServices, "are: shop_db")]);
 }
 
 /// Starts a deploy of the migration and the API, and writes the migration. Returns the tracker and
@@ -373,7 +371,7 @@ fn undo_removes_new_services_only_after_a_new_migration_has_ended() {
     assert_eq!(removals(&endless), 2);
 }
 
-fn warnings_of(plan: &StackPlan, name: &str) -> Vec<StackWarning> {
+fn warnings_of(plan: &StackPlan, name: &str) -> Vec<Warning> {
     plan.changes.iter().find(|change| change.name == name).unwrap().warnings.clone()
 }
 
@@ -382,7 +380,7 @@ fn changed_migration_warns_only_while_its_previous_run_lasts() {
     for (state, is_interrupted) in [(TaskState::Running, true), (TaskState::Complete, false)] {
         let plan = plan(&recording(&["shop_migrate"]), &shop(state));
         let warnings = warnings_of(&plan, "shop_migrate");
-        assert_eq!(warnings.contains(&StackWarning::InterruptsMigration), is_interrupted);
+        assert_eq!(expected!(InterruptsMigration).is_in(&warnings), is_interrupted);
     }
 }
 
@@ -402,8 +400,8 @@ fn variable_that_compose_reads_differently_is_named() {
         deploy.writes[1].body["TaskTemplate"]["ContainerSpec"]["Env"] =
             json!([format!("PW={new}")]);
         let warnings = warnings_of(&plan(&deploy, &shop(TaskState::Complete)), "shop_db");
-        let expected = StackWarning::VariablesReparsed(vec!["PW".into()]);
-        assert_eq!(warnings.contains(&expected), is_reparsed, "{old} to {new}");
+        let expected = expected!(VariablesReparsed, "of PW loses");
+        assert_eq!(expected.is_in(&warnings), is_reparsed, "{old} to {new}");
     }
 }
 
@@ -426,17 +424,17 @@ fn undo_leaves_the_database_alone_only_while_a_migration_runs() {
 
 #[test]
 fn database_restart_warns_only_while_its_migration_runs() {
-    let warning = StackWarning::RestartsUnderMigration("shop_migrate".into());
+    let warning = expected!(RestartsUnderMigration, "shop_migrate");
     for (state, is_running) in [(TaskState::Running, true), (TaskState::Complete, false)] {
         let plan = plan(&recording(&["shop_db", "shop_api"]), &shop(state));
-        assert_eq!(warnings_of(&plan, "shop_db").contains(&warning), is_running);
-        assert!(!warnings_of(&plan, "shop_api").contains(&warning));
+        assert_eq!(warning.is_in(&warnings_of(&plan, "shop_db")), is_running);
+        assert!(!warning.is_in(&warnings_of(&plan, "shop_api")));
     }
 }
 
 #[test]
 fn client_that_runs_once_is_a_migration_without_depends_on() {
-    let warning = StackWarning::RestartsUnderMigration("shop_migrate".into());
+    let warning = expected!(RestartsUnderMigration, "shop_migrate");
     let mut deploy = recording(&["shop_db"]);
     deploy.dependencies.clear();
     for (condition, is_migration) in
@@ -447,19 +445,17 @@ fn client_that_runs_once_is_a_migration_without_depends_on() {
             wiring::client("shop_migrate", &["shop_back"], "PGHOST=db"),
         ]);
         c.last().restart.condition = condition;
-        assert_eq!(warnings_of(&plan(&deploy, &c), "shop_db").contains(&warning), is_migration);
+        assert_eq!(warning.is_in(&warnings_of(&plan(&deploy, &c), "shop_db")), is_migration);
     }
 }
 
 #[test]
 fn unsupported_key_that_matters_gets_its_own_warning() {
-    let unsupported = |keys| StackWarning::Docker(format!("Ignoring unsupported options: {keys}"));
+    let unsupported = |keys| docker_warning(format!("Ignoring unsupported options: {keys}"));
     let mut warnings = vec![unsupported("ipc, shm_size")];
     let file = "services: { db: { shm_size: 1g }, web: { ipc: host } }";
     separate_harmless_keys(&mut warnings, &[&serde_norway::from_str(file).unwrap()]);
-    let [rest, StackWarning::IgnoredKey { key: "shm_size", services, .. }] = &warnings[..] else {
-        panic!("{warnings:?}")
-    };
+    let [rest, ignored] = &warnings[..] else { panic!("{warnings:?}") };
     assert_eq!(*rest, unsupported("ipc"));
-    assert_eq!(services, &["db"]);
+    assert!(expected!(IgnoredKey, "shm_size in db.").matches(ignored), "{ignored:?}");
 }

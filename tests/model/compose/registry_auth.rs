@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 
 use skep::{
     action::{
-        plan::{CredentialHasher, Credentials, Document, Recording, StackPlan, StackWarning},
+        plan::{CredentialHasher, Credentials, Document, Recording, StackPlan},
         spec::StackObject,
     },
     cluster::{Mode, RestartCondition, TaskState, grant::ClusterNo},
 };
 
-use crate::compose::stacks::{plan, recording, sent_spec, stored, swarm};
+use crate::{
+    compose::stacks::{plan, recording, sent_spec, stored, swarm},
+    expected_warning::{assert_warnings, expected},
+};
 
 /// `{"password":"a"}` and `{"password":"b"}`.
 const TOKEN_A: &str = "eyJwYXNzd29yZCI6ImEifQ==";
@@ -30,8 +33,7 @@ fn unchanged_server_is_written_but_does_not_count_as_a_change() {
     let steps = refresh.steps();
     assert!(!refresh.has_changes() && steps.len() == 1);
     assert_eq!((steps[0].change.credentials(), &steps[0].after), (Some(TOKEN_A), &stored()));
-    let services = vec!["shop_web".to_owned()];
-    assert_eq!(refresh.warnings, [StackWarning::CredentialsRefreshed { services }]);
+    assert_warnings(&refresh.warnings, [expected!(CredentialsRefreshed, "of shop_web.")]);
     assert!(plan(&deploy(ANONYMOUS)).steps().is_empty());
 }
 
@@ -45,8 +47,7 @@ fn jobs_and_finished_one_shots_are_skipped() {
     for swarm in [job, one_shot.task(1, TaskState::Complete, "", 100)] {
         let plan = StackPlan::new(ClusterNo(0), &deploy(TOKEN_A), &swarm.store());
         assert!(plan.steps().is_empty());
-        let services = vec!["shop_web".to_owned()];
-        assert_eq!(plan.warnings, [StackWarning::CredentialsSkipped { services }]);
+        assert_warnings(&plan.warnings, [expected!(CredentialsSkipped, "of shop_web.")]);
     }
 }
 

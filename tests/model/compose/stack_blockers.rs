@@ -3,9 +3,7 @@
 use serde_json::{Value, json};
 use skep::{
     action::{
-        plan::{
-            Blocker, ForeignNetwork, Recording, StackAction, StackPlan, StackWarning, WriteTarget,
-        },
+        plan::{Blocker, ForeignNetwork, Recording, StackAction, StackPlan, WriteTarget},
         spec::{Rejection, StackObject},
     },
     cluster::{
@@ -17,6 +15,7 @@ use skep::{
 use crate::{
     cluster_fixture::cluster,
     compose::stacks::{plan, recording, sent_spec, stored, write},
+    expected_warning::warns,
 };
 
 fn new(kind: StackObject, body: Value) -> Recording {
@@ -208,8 +207,7 @@ fn port_is_released_before_it_is_taken_over() {
         ("web", None, Some(&[90])),
     ]);
     assert_eq!(order(&renamed), ["old", "new", "web", "other"]);
-    let warning = StackWarning::RemovedForPort { successor: "new".into(), port: 80 };
-    assert!(renamed.changes[0].warnings.contains(&warning));
+    assert!(warns!(renamed.changes[0], RemovedForPort, "Port 80", "until new"));
 }
 
 #[test]

@@ -5,13 +5,16 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use skep::{
     action::{
-        plan::{Document, Recording, StackChange, StackPlan, StackWarning, WriteTarget},
+        plan::{Document, Recording, StackChange, StackPlan, WriteTarget},
         spec::StackObject,
     },
     commands::stack_plan_json,
 };
 
-use crate::compose::stacks::{plan, recording, sent_spec, stored, write};
+use crate::{
+    compose::stacks::{plan, recording, sent_spec, stored, write},
+    expected_warning::{expected, warns},
+};
 
 const WATCH: Duration = Duration::from_secs(300);
 
@@ -57,10 +60,9 @@ fn only_updated_services_get_the_canary_policy() {
     let canary: Vec<(String, bool)> =
         plan.steps().into_iter().map(|step| (step.name, step.change.is_canary())).collect();
     assert_eq!(canary, [("shop_new".into(), false), ("shop_web".into(), true)]);
-    assert!(plan.warnings.contains(&StackWarning::CanaryExcludesNew(vec!["shop_new".into()])));
-    let lasts_15m = |warning: &StackWarning| matches!(warning, StackWarning::CanaryContinues { total, .. } if total.as_secs() == 900);
-    assert!(plan.warnings.iter().any(lasts_15m));
-    assert!(plan.warnings.contains(&StackWarning::CanaryPolicyRemains));
+    assert!(warns!(plan, CanaryExcludesNew, "once: shop_new"));
+    assert!(warns!(plan, CanaryContinues, "15m in total"));
+    assert!(expected!(CanaryPolicyRemains).is_in(&plan.warnings));
     let json = stack_plan_json(&plan).to_string();
     assert!(json.contains("UpdateConfig.Delay"), "the policy is part of the diff: {json}");
 }

@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 use skep::{
     action::{
         plan::{
-            Blocker, ConfirmMode, Confirmation, CreatedIds, Document, ReadBack, RecordedWrite,
-            Recording, Risk, SkipReason, StackAction, StackChange, StackPlan, StackWarning, Step,
-            Target, Unmet, Warning, WriteTarget, WrittenObjects, matches_write,
+            Blocker, ConfirmMode, Confirmation, CreatedIds, Details, Document, ReadBack,
+            RecordedWrite, Recording, SkipReason, StackAction, StackChange, StackPlan, Step,
+            Target, Warning, WarningId, WriteTarget, WrittenObjects, matches_write,
         },
         spec::StackObject,
     },
@@ -21,7 +21,10 @@ use skep::{
     commands::{plan_text, stack_plan_json, write_grant},
 };
 
-use crate::cluster_fixture::{Cluster, ago, cluster, drift};
+use crate::{
+    cluster_fixture::{Cluster, ago, cluster, drift},
+    expected_warning::{assert_warnings, expected, warns},
+};
 
 pub fn swarm() -> Cluster {
     let mut c = cluster().manager("m1").node("n2").service("shop_web", 2);
@@ -96,8 +99,8 @@ pub fn plan(recording: &Recording) -> StackPlan {
     StackPlan::new(ClusterNo(0), recording, &swarm().store())
 }
 
-fn is_unschedulable(warning: &StackWarning) -> bool {
-    matches!(warning, StackWarning::Service(Warning { risk: Risk::Unschedulable(_), .. }))
+fn is_unschedulable(warning: &Warning) -> bool {
+    warning.id == WarningId::Unschedulable
 }
 
 /// Plans a deploy after applying `change` to the spec, and returns the entry for the service.
@@ -118,7 +121,7 @@ fn identical_deploy_writes_nothing() {
         plan.changes[0].descriptions
     );
     assert!(!plan.has_changes() && plan.steps().is_empty());
-    assert!(matches!(plan.changes[0].warnings[0], StackWarning::DigestKept { .. }));
+    assert_eq!(plan.changes[0].warnings[0].id, WarningId::DigestKept);
 }
 
 #[test]
@@ -135,10 +138,9 @@ fn image_that_was_set_by_hand_is_reported_if_the_deploy_keeps_it() {
             spec
         });
         let warnings = plan(&recording(body, stored)).changes.remove(0).warnings;
-        let kept =
-            warnings.iter().find(|warning| matches!(warning, StackWarning::ImageKept { .. }));
+        let kept = warnings.iter().find(|warning| warning.id == WarningId::ImageKept);
         let expected = is_reported.then_some(skep::action::plan::Severity::Note);
-        assert_eq!(kept.map(StackWarning::severity), expected, "{in_file} {current} {sent}");
+        assert_eq!(kept.map(|note| note.severity), expected, "{in_file} {current} {sent}");
     }
 }
 
@@ -153,8 +155,7 @@ fn unchanged_service_with_missing_tasks_is_reported_and_awaited() {
     assert!(!plan.has_changes() && plan.steps().is_empty());
     let names: Vec<String> = plan.unconverged().into_iter().map(|step| step.name).collect();
     assert_eq!(names, ["shop_web"]);
-    let missing = StackWarning::TasksMissing { running: 1, desired: 2 };
-    assert!(plan.changes[0].warnings.contains(&missing));
+    assert!(warns!(plan.changes[0], TasksMissing, "1 of 2 tasks"));
 }
 
 #[test]
@@ -244,7 +245,7 @@ fn service_missing_from_the_files_stays_unless_pruned() {
     orphan.known_objects.insert(StackObject::Service, old);
     let without_prune = plan(&orphan);
     assert!(!without_prune.has_changes());
-    assert_eq!(without_prune.warnings, [StackWarning::NotInFiles { service: "shop_old".into() }]);
+    assert_warnings(&without_prune.warnings, [expected!(NotInFiles, "shop_old")]);
     orphan.writes.push(write(
         StackObject::Service,
         WriteTarget::Removed("old".into()),
@@ -277,16 +278,12 @@ fn changes_to_immutable_objects_are_reported() {
     let plan = plan(&recording);
     let find_change = |kind| plan.changes.iter().find(|change| change.kind == kind).unwrap();
     assert_eq!(find_change(StackObject::Network).action, StackAction::Unchanged);
-    assert_eq!(
-        find_change(StackObject::Network).warnings,
-        [StackWarning::Unmet(Unmet::Immutable {
-            kind: StackObject::Network,
-            name: "shop_default".into(),
-            settings: vec!["attachable no → yes".into()],
-        })]
+    assert_warnings(
+        &find_change(StackObject::Network).warnings,
+        [expected!(ImmutableObjectKept, "network shop_default (attachable no → yes)")],
     );
     assert_eq!(find_change(StackObject::Config).descriptions, ["content changed"]);
-    assert_eq!(find_change(StackObject::Config).warnings, [StackWarning::ConfigChanged]);
+    assert_warnings(&find_change(StackObject::Config).warnings, [expected!(ConfigChanged)]);
     assert_eq!(find_change(StackObject::Secret).action, StackAction::Unchanged);
     // The secret is checked before anything is written.
     let mut plan = plan;
@@ -520,14 +517,7 @@ fn rollback_undoes_only_what_the_deploy_wrote() {
     // The service that was rolled back is listed as unchanged.
     let expected = (None, Some(StackAction::Unchanged));
     assert_eq!((action(&partial, "shop_new"), action(&partial, "shop_web")), expected);
-    assert_eq!(
-        partial.warnings,
-        [StackWarning::Skipped {
-            kind: StackObject::Service,
-            name: "shop_new".into(),
-            reason: SkipReason::Changed
-        }]
-    );
+    assert_eq!(partial.warnings, [SkipReason::Changed.warning(StackObject::Service, "shop_new")]);
     let messages = written.unrestored(&found);
     assert_eq!(messages[1], "service shop_new (changed by another update)");
 
@@ -585,11 +575,9 @@ fn rollback_keeps_objects_that_are_now_in_use() {
     let rollback = StackPlan::new(ClusterNo(0), &rollback, &store);
     assert!(!rollback.has_changes(), "{:?}", rollback.changes);
     assert!(
-        rollback.warnings.contains(&StackWarning::Skipped {
-            kind: StackObject::Network,
-            name: "shop_back".into(),
-            reason: SkipReason::UsedBy("shop_web".into())
-        }),
+        rollback.warnings.contains(
+            &SkipReason::UsedBy("shop_web".into()).warning(StackObject::Network, "shop_back")
+        ),
         "{:?}",
         rollback.warnings
     );
@@ -645,12 +633,7 @@ fn plan_reports_which_reachable_nodes_have_a_new_image() {
         let nodes = nodes.into_iter().collect();
         store.apply(Delta::NodeFacts(NodeFacts { nodes, ..NodeFacts::default() }.into()), ago(0));
         let plan = StackPlan::new(ClusterNo(0), &recording, &store);
-        let warns_of_missing_image = plan.warnings.iter().any(|warning| {
-            matches!(
-                warning,
-                StackWarning::Service(Warning { risk: Risk::ImageNotRunning { .. }, .. })
-            )
-        });
+        let warns_of_missing_image = warns!(plan, ImageNotRunning);
         (plan.images.join("; "), warns_of_missing_image)
     };
     let both = || {
@@ -676,14 +659,12 @@ fn plan_warns_when_it_reverts_drift() {
         let mut recording = recording(body, stored());
         recording.drift = Some(drift(path, ago(60)));
         let plan = StackPlan::new(ClusterNo(0), &recording, &swarm().store());
-        let mut warnings = plan.changes[0].warnings.iter();
-        warnings.find(|warning| matches!(warning, StackWarning::RevertsDrift { .. })).cloned()
+        expected!(RevertsDrift)
+            .find(&plan.changes[0].warnings)
+            .map(|found| found.details.clone().unwrap())
     };
     let changes = vec!["image web:1 → web:2".into()];
     let by = Some("ann: update image".into());
-    assert_eq!(
-        warnings("Mode.Replicated.Replicas"),
-        Some(StackWarning::RevertsDrift { changes, by })
-    );
+    assert_eq!(warnings("Mode.Replicated.Replicas"), Some(Details::RevertedDrift { changes, by }));
     assert_eq!(warnings("TaskTemplate.ContainerSpec.Image"), None);
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use skep::{
-    action::plan::{Blocker, Recording, StackPlan, StackWarning},
+    action::plan::{Blocker, Recording, StackPlan, WarningId},
     cluster::{
         Delta,
         grant::ClusterNo,
@@ -12,7 +12,10 @@ use skep::{
 };
 
 use super::stacks::{plan, recording, sent_spec, stored, swarm};
-use crate::cluster_fixture::{NOW, ago, drift};
+use crate::{
+    cluster_fixture::{NOW, ago, drift},
+    expected_warning::{assert_warnings, expected},
+};
 
 fn with_image(mut spec: Value, image: &str) -> Value {
     spec["TaskTemplate"]["ContainerSpec"]["Image"] = image.into();
@@ -32,7 +35,7 @@ fn digest(digit: char) -> String {
 fn deploy_of_an_older_version_is_a_warning() {
     let is_downgrade = |(current, new): (&str, &str)| {
         let warnings = plan(&image_update(current, new)).changes.remove(0).warnings;
-        warnings.iter().any(|warning| matches!(warning, StackWarning::Downgrade { .. }))
+        warnings.iter().any(|warning| warning.id == WarningId::Downgrade)
     };
     for images in [
         ("web:1.10", "web:1.9"),
@@ -93,10 +96,8 @@ fn restart_that_only_pins_a_tag_is_a_warning_unless_the_build_is_new() {
         let mut store = swarm.store();
         store.apply(Delta::NodeFacts(facts.into()), NOW);
         let plan = StackPlan::new(ClusterNo(0), recording, &store);
-        plan.changes[0].warnings.iter().find_map(|warning| match warning {
-            StackWarning::RestartsForDigest { is_same_build } => Some(*is_same_build),
-            _ => None,
-        })
+        let warning = expected!(RestartsForDigest).find(&plan.changes[0].warnings)?;
+        Some(warning.text.contains("the digest that it already runs"))
     };
     let mut recording = image_update("web:1", &pinned);
     assert_eq!(warning(&recording, Some('a')), Some(true));
@@ -117,7 +118,7 @@ fn excluded_service_is_not_written_and_is_not_reported_as_missing_from_the_files
     for name in ["web", "shop_web"] {
         let plan = excluding(image_update("web:1", "web:2"), name);
         assert!(plan.steps().is_empty() && plan.remaining_difference().is_some(), "{name}");
-        assert_eq!(plan.warnings, [StackWarning::Excluded(vec!["shop_web".into()])]);
+        assert_warnings(&plan.warnings, [expected!(Excluded, "shop_web")]);
     }
 
     let misspelled = excluding(image_update("web:1", "web:2"), "wbe");

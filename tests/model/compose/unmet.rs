@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use skep::{
     action::{
-        plan::{Recording, StackPlan, StackWarning, Unmet, WriteTarget},
+        plan::{Recording, StackPlan, WarningId, WriteTarget},
         spec::StackObject,
     },
     cluster::{
@@ -123,7 +123,7 @@ fn template_driver_of_an_existing_config_is_unmet() {
     deploy.known_objects.insert(StackObject::Config, json!({ "ID": "c1", "Spec": current }));
     let plan = plan(&deploy);
     assert!(plan.steps().is_empty());
-    assert!(matches!(plan.unmet().next(), Some(Unmet::Immutable { .. })));
+    assert_eq!(plan.unmet().next().unwrap().id, WarningId::ImmutableObjectKept);
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn new_secret_for_the_initial_password_of_a_database_is_a_warning() {
             spec
         });
         let warnings = plan(&recording(new, old)).changes.remove(0).warnings;
-        warnings.iter().any(|warning| matches!(warning, StackWarning::KeepsInitialPassword { .. }))
+        warnings.iter().any(|warning| warning.id == WarningId::KeepsInitialPassword)
     };
     assert!(warns(&["POSTGRES_PASSWORD_FILE=/run/secrets/pw"]));
     assert!(warns(&["MARIADB_ROOT_PASSWORD_FILE=/run/secrets/pw", "MARIADB_ROOT_HOST=%"]));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 use skep::{
-    action::plan::{Change, ConfirmMode, Document, NodeChange, Plan, Refusal, Risk},
+    action::plan::{Change, ConfirmMode, Document, NodeChange, Plan, Refusal, WarningId},
     cluster::{
         Availability, Delta, Leaderless, ManagerReport, Node, NodeState, Reachability, Role, Since,
         Store, TaskState, Timestamp, UpdateState, UpdateStatus, VoteLoss, grant::ClusterNo,
@@ -15,7 +15,10 @@ use skep::{
     },
 };
 
-use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
+use crate::{
+    cluster_fixture::{Cluster, NOW, ago, cluster},
+    expected_warning::{assert_warnings, expected},
+};
 
 /// Builds a cluster of three managers and a worker, each with its own address.
 fn three_manager_cluster() -> Cluster {
@@ -137,7 +140,7 @@ fn plans_account_for_lost_voters() {
     // Demoting `m2` would leave three voters, one of which is lost.
     let demotion = plan(&c, 1, demote());
     assert!(!demotion.is_empty() && demotion.confirm == ConfirmMode::Type("m2".into()));
-    assert_eq!(demotion.warnings[0].risk, Risk::NoFaultTolerance { remaining: 2, total: 3 });
+    assert_warnings(&demotion.warnings[..1], [expected!(NoFaultTolerance, "2 of 3 managers")]);
     // Demoting the old entry restores fault tolerance.
     let repair = plan(&c, 2, demote());
     assert!(repair.warnings.is_empty(), "{:?}", repair.warnings);
@@ -147,9 +150,9 @@ fn plans_account_for_lost_voters() {
         repair.steps[0].task_summary
     );
     let drained = plan(&c, 1, NodeChange::Availability(Availability::Drain));
-    assert_eq!(
-        drained.warnings[0].risk,
-        Risk::ManagerNeededForQuorum { node: "m2".into(), remaining: 2, total: 4, needed: 3 }
+    assert_warnings(
+        &drained.warnings[..1],
+        [expected!(ManagerNeededForQuorum, "m2", "2 of 4 managers", "needs 3")],
     );
     let promoted = plan(&c, 3, NodeChange::Role(Role::Manager));
     assert!(
@@ -159,7 +162,7 @@ fn plans_account_for_lost_voters() {
     );
     // Draining a worker gives no quorum warning.
     let worker = plan(&c, 3, NodeChange::Availability(Availability::Drain)).warnings;
-    assert!(worker.iter().all(|w| matches!(w.risk, Risk::Evicted { .. })), "{worker:?}");
+    assert!(worker.iter().all(|w| w.id == WarningId::Evicted), "{worker:?}");
 }
 
 #[test]

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use serde_json::json;
 use skep::{
-    action::plan::{Change, ConfirmMode, Document, Plan, Risk},
+    action::plan::{Change, ConfirmMode, Document, Plan},
     cluster::{Port, PublishMode, Resources, Subject, TaskState, UpdateState, grant::ClusterNo},
     triage::{Fix, Onset, Problem, Remedy, RuleId, Setting, Severity, Thresholds, problems},
 };
 
 use crate::{
     cluster_fixture::{Cluster, NOW, ago, cluster},
-    planning::plans::{risks, warns},
+    expected_warning::{expected, warns},
 };
 
 fn most_urgent_problem(cluster: &Cluster) -> Arc<Problem> {
@@ -85,9 +85,9 @@ fn rollback_plan_reports_an_identical_or_previously_failing_spec() {
     let plan =
         |c: &Cluster, d: Document| Plan::new(ClusterNo(0), &[d], &Change::Rollback, &c.store());
     let rollback = plan(&c, document("api:1.9"));
-    let undoes = Risk::RollbackUndoesRollback { error: Some("task: non-zero exit (7)".into()) };
-    assert!(risks(&rollback).contains(&undoes), "{:?}", rollback.warnings);
-    assert_eq!(undoes.consequence(), Some(skep::action::plan::Consequence::FailingTasks));
+    let undoes = expected!(RollbackUndoesRollback, "task: non-zero exit (7)");
+    let consequence = undoes.find(&rollback.warnings).unwrap().consequence;
+    assert_eq!(consequence, Some(skep::action::plan::Consequence::FailingTasks));
     let same = document("api:1.8");
     let no_op = plan(&c, same);
     assert!(
@@ -95,7 +95,7 @@ fn rollback_plan_reports_an_identical_or_previously_failing_spec() {
     );
     let update = document("api:1.9");
     c.last().update = None;
-    assert!(!warns!(plan(&c, update), Risk::RollbackUndoesRollback { .. }));
+    assert!(!warns!(plan(&c, update), RollbackUndoesRollback));
 }
 
 #[test]
@@ -298,7 +298,7 @@ fn rollback_warns_if_the_previous_spec_was_failing_when_replaced() {
             previous: Some(spec_json("api:1.8")),
         };
         let plan = Plan::new(ClusterNo(0), &[document], &Change::Rollback, &c.store());
-        warns!(plan, Risk::RollbackTargetWasFailing { error } if error == "task: non-zero exit (7)")
+        warns!(plan, RollbackTargetWasFailing, "task: non-zero exit (7)")
     };
     assert!(warns(&[40, 50]));
     assert!(!warns(&[40]) && !warns(&[900, 910]));
@@ -327,7 +327,8 @@ fn rollback_of_a_scale_notes_that_failing_tasks_stay() {
             previous: Some(scaled(2)),
         };
         let plan = Plan::new(ClusterNo(0), &[document], &Change::Rollback, &c.store());
-        warns!(plan, risk @ Risk::RollbackKeepsFailingTasks { .. } if risk.severity() == skep::action::plan::Severity::Note)
+        let note = expected!(RollbackKeepsFailingTasks).find(&plan.warnings);
+        note.is_some_and(|note| note.severity == skep::action::plan::Severity::Note)
     };
     assert!(notes(true, 1));
     assert!(!notes(false, 1) && !notes(true, 2));
@@ -389,8 +390,7 @@ fn rollback_is_not_enough_if_only_tasks_of_an_even_older_spec_run() {
             "Spec": spec(&["LOG=debug"]), "PreviousSpec": spec(&[]) });
         let documents = [Document::from_service(&raw).unwrap()];
         let plan = Plan::new(ClusterNo(0), &documents, &Change::Rollback, &c.store());
-        let is_warned =
-            warns!(plan, Risk::RollbackTargetNeverRan { running, .. } if running == "shop/api:1.8");
+        let is_warned = warns!(plan, RollbackTargetNeverRan, "older spec (shop/api:1.8)");
         (is_warned, plan.confirm)
     };
     assert_eq!(plan_rollback(paused_twice(1)), (true, ConfirmMode::Type("web".into())));

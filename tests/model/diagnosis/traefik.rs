@@ -211,7 +211,7 @@ fn plan_warns_if_new_labels_lead_to_a_closed_port_or_drop_a_host() {
         let sockets =
             queries.map(|query| SocketCheck { query, listeners: listeners.clone() }).collect();
         store.apply(Delta::NodeFacts(NodeFacts { sockets, ..NodeFacts::default() }.into()), NOW);
-        let faults = new_faults(plan(&store).warnings.into_iter().map(|warning| warning.risk));
+        let faults = new_faults(plan(&store).warnings);
         assert_eq!(
             faults,
             Vec::from_iter(fault.map(|id| ("shop_web".into(), id, Severity::Danger))),

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use skep::{
     action::{
         plan::{
-            Change, Document, Plan, Recording, Risk, Severity, StackPlan, StackWarning,
+            Change, Details, Document, Plan, Recording, Severity, StackPlan, Warning, WarningId,
             WriteTarget, container_names,
         },
         spec::StackObject,
@@ -33,6 +33,7 @@ use skep::{
 use crate::{
     cluster_fixture::{Cluster, NOW, ago, cluster},
     compose::stacks::write,
+    expected_warning::{assert_warnings, expected},
 };
 
 const SOCKET: &str = "/var/run/docker.sock";
@@ -153,19 +154,19 @@ pub fn alerts(store: &Store) -> Vec<(RuleId, Option<RuleId>, String)> {
         .collect()
 }
 
-pub fn plan_risks(specs: &[Value], target: &Value, change: &Change) -> Vec<Risk> {
+pub fn plan_risks(specs: &[Value], target: &Value, change: &Change) -> Vec<Warning> {
     let documents = [Document::from_service(&document(target)).unwrap()];
     let plan = Plan::new(ClusterNo(0), &documents, change, &swarm(specs).store());
     assert!(!plan.is_empty(), "{:?}", plan.skipped);
-    let risks = plan.warnings.into_iter().map(|warning| warning.risk);
-    risks.filter(|risk| matches!(risk, Risk::Miswired(_) | Risk::Affects(_))).collect()
+    let is_about_wiring = |w: &Warning| matches!(w.id, WarningId::Miswired | WarningId::Affects);
+    plan.warnings.into_iter().filter(is_about_wiring).collect()
 }
 
-pub fn new_faults(risks: impl IntoIterator<Item = Risk>) -> Vec<(String, &'static str, Severity)> {
-    let fault = |risk: Risk| match &risk {
-        Risk::Miswired(new) => {
-            Some((new.fault.service_name.to_string(), new.fault.id(), risk.severity()))
-        }
+pub fn new_faults(
+    risks: impl IntoIterator<Item = Warning>,
+) -> Vec<(String, &'static str, Severity)> {
+    let fault = |risk: Warning| match risk.details {
+        Some(Details::Fault(id)) => Some((risk.affected.concat(), id, risk.severity)),
         _ => None,
     };
     risks.into_iter().filter_map(fault).collect()
@@ -185,10 +186,7 @@ fn deploy_faults(
         ..Recording::default()
     };
     let warnings = StackPlan::new(ClusterNo(0), &recording, &swarm(running).store()).warnings;
-    new_faults(warnings.into_iter().filter_map(|warning| match warning {
-        StackWarning::Service(warning) => Some(warning.risk),
-        _ => None,
-    }))
+    new_faults(warnings)
 }
 
 #[test]
@@ -424,7 +422,10 @@ fn stop_removal_and_blast_radius_name_the_sites_and_clients() {
     let affected =
         Affected { sites: vec!["shop.example".into()], clients: vec!["shop_web".into()] };
     for change in [Change::Stop, Change::Remove] {
-        assert_eq!(plan_risks(&shop(), &shop()[0], &change), [Risk::Affects(affected.clone())]);
+        assert_warnings(
+            &plan_risks(&shop(), &shop()[0], &change),
+            [expected!(Affects, format!("affects {affected}."))],
+        );
     }
     let mut c = swarm(&shop()).node("w1");
     c.tasks[0].node = Some(NodeId::from("id-of-w1"));

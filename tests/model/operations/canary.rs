@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use skep::{
     action::{
         follow::{ActionTracker, NextStep, Phase},
-        plan::{Change, Document, Plan, Risk, ScaleTo},
+        plan::{Change, Document, Plan, ScaleTo},
     },
     cluster::{
         FailureAction, TaskState, UpdateConfig, UpdateState, grant::ClusterNo,
@@ -16,7 +16,7 @@ use skep::{
 
 use crate::{
     cluster_fixture::{Cluster, NOW, ago, cluster},
-    planning::plans::warns,
+    expected_warning::warns,
 };
 
 const WATCH: Duration = Duration::from_secs(300);
@@ -108,11 +108,8 @@ fn canary_plan_is_one_write_with_the_policy_in_its_diff() {
     );
     assert!(step.task_summary.contains("1 at a time, 5m apart, start-first; on failure: rollback"));
     assert!(step.command.contains("--update-parallelism 1 --update-failure-action rollback"));
-    assert!(
-        warns!(canary_plan, Risk::CanarySchedule { tasks: 4, monitor: WATCH, .. }),
-        "{canary_plan:?}"
-    );
-    assert!(warns!(canary_plan, Risk::CanaryPolicyStays), "{canary_plan:?}");
+    assert!(warns!(canary_plan, CanarySchedule, "4 tasks", "every 5m"), "{canary_plan:?}");
+    assert!(warns!(canary_plan, CanaryPolicyStays), "{canary_plan:?}");
 }
 
 #[test]
@@ -189,8 +186,8 @@ fn canary_plan_warns_about_a_single_replica() {
     single_replica["Mode"]["Replicated"]["Replicas"] = 1.into();
     let plan = plan(&Change::Force, document(&single_replica, None), &swarm());
     let canary_plan = as_canary(&plan);
-    assert!(warns!(canary_plan, Risk::CanaryHasOneTask { .. }), "{canary_plan:?}");
-    assert!(!warns!(canary_plan, Risk::CanarySchedule { .. }), "{canary_plan:?}");
+    assert!(warns!(canary_plan, CanaryHasOneTask), "{canary_plan:?}");
+    assert!(!warns!(canary_plan, CanarySchedule), "{canary_plan:?}");
 }
 
 fn track_canary(c: &Cluster) -> ActionTracker {
@@ -297,7 +294,7 @@ fn write_during_a_canary_rollout_warns_that_the_rollout_advances() {
     let mut labeled = current.clone();
     labeled["Labels"] = json!({ "a": "b" });
     let plan = plan(&Change::Spec(labeled.into()), document(&current, None), &c);
-    assert!(warns!(plan, Risk::CanaryAdvances), "{plan:?}");
+    assert!(warns!(plan, CanaryAdvances), "{plan:?}");
     assert!(plan.steps[0].task_summary.contains("3 running tasks are replaced"), "{plan:?}");
 }
 

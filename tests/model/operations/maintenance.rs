@@ -8,7 +8,7 @@ use skep::{
         follow::{MaintenanceStatus, MaintenanceTracker, Unready},
         plan::{
             Change, ConfirmMode, Confirmation, Document, NoPreviousSpec, Outcome, Plan, Refusal,
-            Risk, ServiceHistory, Step, Target,
+            ServiceHistory, Step, Target,
             maintenance::{
                 Failure, Maintenance, MaintenancePlan, Obstacle, ServiceOutline, StartFirst,
                 Treatment,
@@ -28,7 +28,10 @@ use skep::{
     engine::decode_configs,
 };
 
-use crate::cluster_fixture::{Cluster, NOW, cluster};
+use crate::{
+    cluster_fixture::{Cluster, NOW, cluster},
+    expected_warning::{assert_warnings, expected},
+};
 
 const CLUSTER: ClusterNo = ClusterNo(0);
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -690,7 +693,8 @@ fn graceful_drain_warns_about_writable_bind_mounts() {
         plan.services[0].treatment,
         Treatment::StartFirst(StartFirst { tasks: 1, displaced: 0 })
     );
-    assert!(matches!(&plan.risks[..], [Risk::DataLeft(loss)] if loss.places == ["/srv/data"]));
+    assert_warnings(&plan.warnings, [expected!(DataLeft)]);
+    assert_eq!(plan.warnings[0].data_loss().unwrap().places, ["/srv/data"]);
 }
 
 #[test]

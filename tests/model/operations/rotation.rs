@@ -7,7 +7,7 @@ use skep::{
     action::{
         plan::{
             Change, Content, ContentAction, ContentKind, ContentRequest, ContentSource, Document,
-            KnownObjects, Plan, Recording, Refusal, Rotation, StackPlan, StackWarning, Step,
+            KnownObjects, Plan, Recording, Refusal, Rotation, StackPlan, Step, Warning, WarningId,
             WriteTarget, name_of,
         },
         spec::StackObject,
@@ -21,7 +21,10 @@ use skep::{
     state::SpecHistory,
 };
 
-use crate::compose::stacks::{plan, recording, sent_spec, stored, swarm, write};
+use crate::{
+    compose::stacks::{plan, recording, sent_spec, stored, swarm, write},
+    expected_warning::expected,
+};
 
 const SECRETS: &str = "/TaskTemplate/ContainerSpec/Secrets";
 
@@ -114,8 +117,8 @@ fn rotation_replaces_one_version_per_service_and_keeps_its_file() {
         );
     }
     assert_eq!(both.body.pointer(SECRETS).unwrap()[1], before[1]);
-    let skipped = StackWarning::UsesSeveralVersions { service: "unclear".into() };
-    assert!(rotation.warnings.contains(&skipped));
+    let skipped = expected!(UsesSeveralVersions, "unclear");
+    assert!(skipped.is_in(&rotation.warnings));
 }
 
 fn updated_services(recording: &Recording) -> Vec<&str> {
@@ -156,10 +159,10 @@ fn truncated_version_without_a_label_is_replaced_only_if_its_family_is_clear() {
     assert_eq!(clear.writes[0].body["Labels"][FAMILY_LABEL], key);
 
     let both: [(&str, &[&str]); 2] = [("a", &[&first]), ("b", &[&second])];
-    let skipped = StackWarning::UncertainVersion { service: "b".into(), version: second.clone() };
+    let skipped = expected!(UncertainVersion, format!("b keeps {second},"));
     for secrets in [&[&key, &cert, &first, &second][..], &[&key, &first, &second]] {
         let unclear = rotate(secrets, &key, &both);
-        assert!(updated_services(&unclear).is_empty() && unclear.warnings.contains(&skipped));
+        assert!(updated_services(&unclear).is_empty() && skipped.is_in(&unclear.warnings));
         assert_eq!(updated_services(&rotate(secrets, &first, &both)), ["a"]);
     }
 }
@@ -187,8 +190,8 @@ fn deploy_reuses_the_version_after_the_original_was_removed() {
 fn rotation_of_an_external_secret_warns_about_deploys_only_if_it_updates_a_stack() {
     let warns = |service| {
         let warnings = rotate("pw", &[(service, &["pw"])]).warnings;
-        assert!(!warnings.contains(&StackWarning::BreaksDockerDeploy));
-        warnings.iter().any(|w| matches!(w, StackWarning::DeployRevertsRotation { .. }))
+        assert!(!expected!(BreaksDockerDeploy).is_in(&warnings));
+        warnings.iter().any(|w| w.id == WarningId::DeployRevertsRotation)
     };
     assert!(warns("shop_web") && !warns("web"));
 }
@@ -210,8 +213,8 @@ fn rotation_skips_a_finished_one_shot() {
     let plan = StackPlan::new(ClusterNo(0), &rotation, &c.store());
     let services = plan.changes.iter().filter(|change| change.kind == StackObject::Service);
     assert_eq!(services.map(|change| change.name.as_str()).collect::<Vec<_>>(), ["shop_web"]);
-    let skipped = StackWarning::RotationSkipsRerun { service: "migrate".into() };
-    assert!(plan.warnings.contains(&skipped));
+    let skipped = expected!(RotationSkipsRerun, "migrate");
+    assert!(skipped.is_in(&plan.warnings));
 }
 
 #[test]
@@ -219,8 +222,7 @@ fn deploy_warns_only_if_it_undoes_a_rotation() {
     let warns = |current: &str, planned: &str| {
         let deploy =
             recording(with_secrets(sent_spec(), &[planned]), with_secrets(stored(), &[current]));
-        let is_undo =
-            |warning: &StackWarning| matches!(warning, StackWarning::UndoesRotation { .. });
+        let is_undo = |warning: &Warning| warning.id == WarningId::UndoesRotation;
         plan(&deploy).changes[0].warnings.iter().any(is_undo)
     };
     assert!(warns("pw-0a1b2c3d", "pw"));
@@ -285,7 +287,7 @@ fn stop_skips_jobs() {
 fn deploy_warns_that_it_starts_a_stopped_service() {
     let warns = |current: Value| {
         let plan = plan(&recording(sent_spec(), current));
-        plan.changes[0].warnings.contains(&StackWarning::StartsStoppedService)
+        expected!(StartsStoppedService).is_in(&plan.changes[0].warnings)
     };
     assert!(warns(Change::Stop.apply(&document(stored())).unwrap()));
     assert!(!warns(with_mode(json!({ "Replicated": { "Replicas": 0 } }))));
@@ -348,14 +350,12 @@ fn rotation_updates_a_server_before_its_clients_and_the_others_one_at_a_time() {
 
     let connected = plan("REDIS_HOST=redis");
     assert_eq!(order(&connected), "shop_redis shop_api+shop_worker shop_backup");
-    let clients = vec!["shop_api".into(), "shop_worker".into()];
-    let warning =
-        StackWarning::ClientsKeepOldSecret { clients, servers: vec!["shop_redis".into()] };
-    assert!(connected.warnings.contains(&warning), "{:?}", connected.warnings);
+    let warning = expected!(ClientsKeepOldSecret, "from shop_api, shop_worker to shop_redis may");
+    assert!(warning.is_in(&connected.warnings), "{:?}", connected.warnings);
 
     let unrelated = plan("MODE=fast");
     assert_eq!(order(&unrelated), "shop_api shop_backup shop_redis shop_worker");
-    assert!(!unrelated.warnings.contains(&warning));
+    assert!(!warning.is_in(&unrelated.warnings));
 }
 
 #[test]
@@ -379,15 +379,12 @@ fn deploy_that_replaces_a_shared_secret_names_the_clients_and_the_excluded_users
         recording.exclude(excluded, &whole);
         StackPlan::new(ClusterNo(0), &recording, &store).warnings
     };
-    let names_clients = StackWarning::ClientsKeepOldSecret {
-        clients: vec!["shop_api".into()],
-        servers: vec!["shop_redis".into()],
-    };
-    assert!(warnings("REDIS_HOST=redis", &[]).contains(&names_clients));
-    assert!(!warnings("MODE=fast", &[]).contains(&names_clients));
+    let names_clients = expected!(ClientsKeepOldSecret, "from shop_api to shop_redis may");
+    assert!(names_clients.is_in(&warnings("REDIS_HOST=redis", &[])));
+    assert!(!names_clients.is_in(&warnings("MODE=fast", &[])));
 
-    let left_behind = StackWarning::ExcludedKeepOldSecret(vec!["shop_redis".into()]);
-    assert!(warnings("REDIS_HOST=redis", &["redis".into()]).contains(&left_behind));
+    let left_behind = expected!(ExcludedKeepOldSecret, "in shop_redis, so");
+    assert!(left_behind.is_in(&warnings("REDIS_HOST=redis", &["redis".into()])));
 }
 
 #[test]

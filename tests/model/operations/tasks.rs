@@ -5,8 +5,8 @@ use std::{fs, io, os::unix::fs::PermissionsExt, path::Path};
 use serde_json::{Value, json};
 use skep::{
     action::plan::{
-        Change, ConfirmMode, Document, Plan, Refusal,
-        task::{CopyDirection, TaskOperation, TaskPlan, TaskRefusal, TaskRequest, TaskWarning},
+        Change, ConfirmMode, Document, Plan, Refusal, Warning,
+        task::{CopyDirection, TaskOperation, TaskPlan, TaskRefusal, TaskRequest},
     },
     cluster::{
         Availability, Mode, Mount, ONE_OFF_LABEL, RestartCondition, TaskState,
@@ -19,7 +19,10 @@ use skep::{
 };
 use tar::{Builder, EntryType, Header};
 
-use crate::cluster_fixture::{Cluster, NOW, cluster};
+use crate::{
+    cluster_fixture::{Cluster, NOW, cluster},
+    expected_warning::{assert_warnings, expected},
+};
 
 fn plan(swarm: &Cluster, request: &TaskRequest) -> Result<TaskPlan, TaskRefusal> {
     TaskPlan::new(ClusterNo(0), request, &swarm.store(), NOW)
@@ -49,9 +52,9 @@ fn task_restart_explains_a_policy_that_would_not_replace_the_task() {
 
     let on_failure = restart(&web(RestartCondition::OnFailure, 3)).unwrap();
     assert_eq!(on_failure.confirm, ConfirmMode::Type("web.1".into()));
-    assert_eq!(
-        on_failure.warnings,
-        [TaskWarning::CleanExitIsFinal, TaskWarning::OnlyTask, TaskWarning::UsesAttempt(3)]
+    assert_warnings(
+        &on_failure.warnings,
+        [expected!(CleanExitIsFinal), expected!(OnlyTask), expected!(UsesAttempt, "3")],
     );
     assert_eq!(restart(&web(RestartCondition::Any, 0)).unwrap().confirm, ConfirmMode::Yes);
 }
@@ -96,7 +99,7 @@ fn set_in_spec(swarm: &mut Cluster, section: &str, field: &str, value: Value) {
 }
 
 /// Returns the task template that runs `command`, and the warnings of its plan.
-fn one_off(swarm: &Cluster, command: &[&str]) -> (Value, Vec<TaskWarning>) {
+fn one_off(swarm: &Cluster, command: &[&str]) -> (Value, Vec<Warning>) {
     let planned = plan(swarm, &run(command, false)).unwrap();
     let TaskOperation::Run(one_off) = planned.operation else { panic!() };
     (one_off.spec["TaskTemplate"].clone(), planned.warnings)
@@ -111,7 +114,7 @@ fn one_off_leaves_the_node_of_the_task_only_if_no_volume_holds_it_there() {
     assert_eq!(warnings, []);
 
     swarm.last().mounts[0].kind = "bind".into();
-    assert_eq!(one_off(&swarm, &["true"]).1, [TaskWarning::MayLeaveBindMount("data".into())]);
+    assert_warnings(&one_off(&swarm, &["true"]).1, [expected!(MayLeaveBindMount, "data")]);
 
     swarm.last().mounts[0].kind = "volume".into();
     swarm.last().mounts[0].driver = "local".into();
@@ -135,7 +138,7 @@ fn one_off_of_a_stopped_service_runs_on_the_node_that_the_stop_recorded() {
     assert_eq!(warnings, []);
 
     swarm.nodes.pop();
-    assert_eq!(one_off(&swarm, &["true"]).1, [TaskWarning::MayLeaveVolume("data".into())]);
+    assert_warnings(&one_off(&swarm, &["true"]).1, [expected!(MayLeaveVolume, "data")]);
 }
 
 #[test]
@@ -145,7 +148,7 @@ fn one_off_without_a_task_warns_only_if_several_nodes_meet_the_constraints() {
     swarm.last().mounts[0].driver = "local".into();
     assert_eq!(one_off(&swarm, &["true"]).1, []);
     let swarm = swarm.node("n3");
-    assert_eq!(one_off(&swarm, &["true"]).1, [TaskWarning::MayLeaveVolume("data".into())]);
+    assert_warnings(&one_off(&swarm, &["true"]).1, [expected!(MayLeaveVolume, "data")]);
 }
 
 #[test]
@@ -218,7 +221,7 @@ fn one_off_runs_next_to_a_local_volume_and_masks_secret_arguments() {
     let mut swarm = web_with_spec();
     swarm.last().mounts[0].driver = "local".into();
     let planned = plan(&swarm, &run(&["migrate", "--password", "hunter2"], false)).unwrap();
-    assert_eq!(planned.warnings, [TaskWarning::SharesVolume("data".into())]);
+    assert_warnings(&planned.warnings, [expected!(SharesVolume, "data")]);
     assert!(!format!("{} {:?}", planned.command, planned.details).contains("hunter2"));
     let TaskOperation::Run(one_off) = planned.operation else { panic!() };
     let node = swarm.tasks[0].node.as_ref().unwrap();
@@ -258,7 +261,7 @@ fn one_off_service_raises_no_problem_in_any_state() {
 fn one_off_service_is_reported_by_the_next_run_and_can_only_be_removed() {
     let swarm = with_copy(TaskState::Running, true);
     let next = plan(&swarm, &run(&["migrate"], false)).unwrap();
-    assert_eq!(next.warnings, [TaskWarning::EarlierRun { name: "copy".into(), is_running: true }]);
+    assert_warnings(&next.warnings, [expected!(EarlierRun, "still running as copy")]);
     assert_eq!(next.confirm, ConfirmMode::Type("web".into()));
 
     let raw = json!({
@@ -276,7 +279,7 @@ fn exec_all_covers_running_tasks_and_names_the_others() {
     let swarm = swarm.task(1, TaskState::Failed, "exit (1)", 20 * 86_400);
     let request = TaskRequest::ExecAll { service: "web".into(), command: vec!["true".into()] };
     let planned = plan(&swarm, &request).unwrap();
-    assert!(matches!(planned.warnings[..], [TaskWarning::Skipped(_)]), "{:?}", planned.warnings);
+    assert_warnings(&planned.warnings, [expected!(TaskSkipped)]);
     let TaskOperation::ExecAll(shells) = planned.operation else { panic!() };
     assert_eq!(shells.iter().map(|shell| &shell.name).collect::<Vec<_>>(), ["web.1", "web.2"]);
 }

@@ -4,16 +4,14 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use skep::{
-    action::{
-        plan,
-        plan::{
-            Change, ConfirmMode, Document, NodeChange, Plan, Refusal, Risk, StaleUse, Target,
-            cleanup::{CleanupPlan, CleanupWarning},
-            task::{TaskOperation, TaskPlan, TaskRefusal, TaskRequest, TaskWarning},
-            transfer::{
-                ArchiveInfo, Backup, BackupMode, CopyChoice, Existing, Protection, Recovery,
-                Transfer, TransferRefusal, TransferRequest, TransferWarning,
-            },
+    action::plan::{
+        self, Change, ConfirmMode, Document, NodeChange, Plan, Refusal, StaleUse, Target, Warning,
+        WarningId,
+        cleanup::CleanupPlan,
+        task::{TaskOperation, TaskPlan, TaskRefusal, TaskRequest},
+        transfer::{
+            ArchiveInfo, Backup, BackupMode, CopyChoice, Existing, Protection, Recovery, Transfer,
+            TransferRefusal, TransferRequest,
         },
     },
     cluster::{
@@ -33,7 +31,10 @@ use skep::{
     },
 };
 
-use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
+use crate::{
+    cluster_fixture::{Cluster, NOW, ago, cluster},
+    expected_warning::{assert_warnings, expected, warns},
+};
 
 pub fn spec(node: &str) -> Value {
     json!({
@@ -159,7 +160,7 @@ fn backup_of_a_volume_in_use_needs_a_choice() {
     let refusal = plan(&store, backup(BackupMode::Unused)).unwrap_err();
     assert!(matches!(refusal, TransferRefusal::InUse { .. }), "{refusal}");
     let (_, live) = plan(&store, backup(BackupMode::Live)).unwrap();
-    assert_eq!(live.warnings, [TaskWarning::Transfer(TransferWarning::Inconsistent("db".into()))]);
+    assert_warnings(&live.warnings, [expected!(BackupInconsistent, "because db can")]);
     let (Transfer::Backup(stop), plan) = plan(&store, backup(BackupMode::Stop)).unwrap() else {
         panic!()
     };
@@ -383,15 +384,15 @@ fn removal_tells_the_current_copy_from_a_superseded_one() {
             .warnings
     };
     let moved = with_record(swarm(), "n2", Staleness::Superseded);
-    let current = CleanupWarning::CurrentCopy("n2".into());
-    assert!(warnings(&moved, "n1").contains(&current));
-    assert_eq!(warnings(&moved, "n2"), [CleanupWarning::DataLoss]);
-    assert!(!warnings(&swarm(), "n1").contains(&current));
+    let current = expected!(CurrentCopy, "from n2.");
+    assert!(current.is_in(&warnings(&moved, "n1")));
+    assert_warnings(&warnings(&moved, "n2"), [expected!(VolumeDataDeleted, "volume's data")]);
+    assert!(!current.is_in(&warnings(&swarm(), "n1")));
     let returned = with_record(swarm(), "n1", Staleness::Superseded);
-    assert!(warnings(&returned, "n2").contains(&CleanupWarning::LeftBehind));
-    assert!(warnings(&returned, "n1").contains(&CleanupWarning::LastUsed));
-    assert!(warnings(&stopped(None), "n1").contains(&CleanupWarning::LastUsed));
-    assert!(!warnings(&stopped(None), "n2").contains(&CleanupWarning::LastUsed));
+    assert!(expected!(CopyLeftBehind).is_in(&warnings(&returned, "n2")));
+    assert!(expected!(CopyLastUsed).is_in(&warnings(&returned, "n1")));
+    assert!(expected!(CopyLastUsed).is_in(&warnings(&stopped(None), "n1")));
+    assert!(!expected!(CopyLastUsed).is_in(&warnings(&stopped(None), "n2")));
 }
 
 #[test]
@@ -403,7 +404,7 @@ fn drain_suggests_a_move_only_for_a_pinned_service_with_data() {
         let document = Document { target, name, version: 1, spec, previous: None };
         let drain = Change::Node(NodeChange::Availability(Availability::Drain));
         let plan = Plan::new(ClusterNo(0), &[document], &drain, &swarm.store());
-        plan.warnings.iter().any(|warning| matches!(warning.risk, Risk::MovableWithData { .. }))
+        plan.warnings.iter().any(|warning| warning.id == WarningId::MovableWithData)
     };
     assert!(suggests(&swarm()));
     let mut stateless = swarm();
@@ -447,14 +448,10 @@ fn idle() -> NodeSurvey {
 fn stopped_backup(
     store: &Store,
     copy: CopyChoice,
-) -> Result<(Backup, Vec<TransferWarning>), TransferRefusal> {
+) -> Result<(Backup, Vec<Warning>), TransferRefusal> {
     let request = TransferRequest::Backup { copy, mode: BackupMode::Stop, output: None };
     let (Transfer::Backup(backup), plan) = plan(store, request)? else { panic!() };
-    let to_transfer = |warning| match warning {
-        TaskWarning::Transfer(warning) => warning,
-        other => panic!("{other}"),
-    };
-    Ok((backup, plan.warnings.into_iter().map(to_transfer).collect()))
+    Ok((backup, plan.warnings))
 }
 
 /// Returns [`swarm`] with `db` stopped and pinned to n1. An older task has run on n2.
@@ -480,7 +477,7 @@ fn copy_that_its_service_does_not_use_is_read_or_replaced_only_on_request() {
     let stale = TransferRefusal::Stale { volume, node, staleness: Staleness::Unused };
     assert_eq!(stopped_backup(&store, choice(Some("n2"), false)).unwrap_err(), stale);
     let (_, warnings) = stopped_backup(&store, choice(Some("n2"), true)).unwrap();
-    assert_eq!(warnings, [TransferWarning::Unused]);
+    assert_warnings(&warnings, [expected!(CopyUnused)]);
 
     let restore = |store: &Store, allows_stale| {
         let copy = choice(Some("n2"), allows_stale);
@@ -501,16 +498,15 @@ fn backup_follows_a_service_that_has_returned_to_a_superseded_copy() {
     let store = store_with(&with_record(swarm(), "n1", Staleness::Superseded), [in_use(), idle()]);
     let (backup, warnings) = stopped_backup(&store, choice(None, false)).unwrap();
     assert_eq!(backup.site.name, "n1");
-    let nodes = "n2".to_owned();
-    assert!(warnings.contains(&TransferWarning::DataLeftBehind { nodes, is_certain: true }));
+    assert!(expected!(DataLeftBehind, "lacks the data on n2, which").is_in(&warnings));
 }
 
 #[test]
 fn backup_warns_only_if_the_service_has_left_another_copy_behind() {
-    let warning = TransferWarning::DataLeftBehind { nodes: "n2".into(), is_certain: false };
+    let warning = expected!(DataLeftBehind, "may lack the data on n2, which");
     let warns = |swarm: &Cluster, other: NodeSurvey| {
         let store = store_with(swarm, [in_use(), other]);
-        stopped_backup(&store, choice(None, false)).unwrap().1.contains(&warning)
+        warning.is_in(&stopped_backup(&store, choice(None, false)).unwrap().1)
     };
     let strayed = strayed();
     assert!(warns(&strayed, idle()));
@@ -600,18 +596,18 @@ fn backup_of_a_host_path_stops_only_the_service_whose_data_it_is() {
     let backup = |swarm: &Cluster, node| {
         let store = store_with(swarm, [path(), path()]);
         let (backup, mut warnings) = stopped_backup(&store, choice(Some(node), false)).unwrap();
-        warnings.retain(|warning| !matches!(warning, TransferWarning::Downtime(_)));
+        warnings.retain(|warning| warning.id != WarningId::DownDuringTransfer);
         let [hold] = backup.holds.as_slice() else { panic!() };
         assert_eq!((&*hold.name, hold.node.as_str()), ("db", "id-of-n1"));
         warnings
     };
     assert_eq!(backup(&swarm, "n1"), []);
-    assert_eq!(backup(&swarm, "n2"), [TransferWarning::UsedElsewhere("db".into())]);
+    assert_warnings(&backup(&swarm, "n2"), [expected!(UsedElsewhere, "db")]);
     let members = with_other(swarm.clone(), "data");
-    assert_eq!(backup(&members, "n1"), [TransferWarning::MayBeShared("other".into())]);
+    assert_warnings(&backup(&members, "n1"), [expected!(MayBeShared, "other")]);
     let mut old = swarm;
     old.nodes[0].engine = "20.10.24".into();
-    assert_eq!(backup(&old, "n1"), [TransferWarning::OmissionsUndetectable("n1".into())]);
+    assert_warnings(&backup(&old, "n1"), [expected!(OmissionsUndetectable, "n1")]);
 }
 
 #[test]
@@ -788,8 +784,7 @@ fn move_of_a_stray_takes_either_copy_and_names_the_other() {
         let request = TransferRequest::Move { service: "db".into(), from, to: "n3".into() };
         let (Transfer::Move(moved), plan) = plan(&store, request).unwrap() else { panic!() };
         assert_eq!((&*moved.source.name, moved.hold.node), (source, node("n1")));
-        let warning = TransferWarning::CopyNotMoved { volume: "data".into(), nodes: other.into() };
-        assert!(plan.warnings.contains(&TaskWarning::Transfer(warning)));
+        assert!(warns!(plan, CopyNotMoved, format!("of data on {other} is")));
     }
 }
 
@@ -924,8 +919,7 @@ fn diversion_names_where_the_earlier_data_is() {
 
 #[test]
 fn backup_leaves_no_pin_while_an_older_copy_lies_idle() {
-    let note = TransferWarning::OlderCopy("n2".into());
-    assert_eq!(note.severity(), plan::Severity::Note);
+    let note = expected!(OlderCopy, "n2");
     let moved = with_record(recreated(), "n2", Staleness::Superseded);
     for (swarm, other, is_doubtful) in [
         (recreated(), aged(idle(), 9), true),
@@ -935,9 +929,11 @@ fn backup_leaves_no_pin_while_an_older_copy_lies_idle() {
     ] {
         let store = store_with(&swarm, [aged(in_use(), 5), other]);
         let (backup, warnings) = stopped_backup(&store, choice(None, false)).unwrap();
-        let is_pinned = warnings.iter().any(|w| matches!(w, TransferWarning::Pinned { .. }));
+        let has_note = note.find(&warnings).is_some_and(|w| w.severity == plan::Severity::Note);
+        assert_eq!(note.is_in(&warnings), has_note);
+        let is_pinned = warnings.iter().any(|w| w.id == WarningId::PinnedToCopy);
         assert!(backup.holds[0].pin.is_some());
-        let found = [backup.holds[0].is_pin_temporary, warnings.contains(&note), !is_pinned];
+        let found = [backup.holds[0].is_pin_temporary, has_note, !is_pinned];
         assert_eq!(found, [is_doubtful; 3]);
     }
 }

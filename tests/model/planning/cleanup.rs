@@ -7,8 +7,8 @@ use skep::{
     action::plan::{
         ApprovalError, ConfirmMode, Confirmation,
         cleanup::{
-            CleanupPlan, CleanupProgress, CleanupWarning, KeepReason, KeepRules, MissingSpecs,
-            PruneOptions, RemovalOutcome, RemovalReport, RetainedImages,
+            CleanupPlan, CleanupProgress, KeepReason, KeepRules, MissingSpecs, PruneOptions,
+            RemovalOutcome, RemovalReport, RetainedImages,
         },
     },
     cluster::{
@@ -23,7 +23,10 @@ use skep::{
     commands::cleanup_grant,
 };
 
-use crate::cluster_fixture::{Cluster, NOW, ago, cluster};
+use crate::{
+    cluster_fixture::{Cluster, NOW, ago, cluster},
+    expected_warning::{assert_warnings, expected},
+};
 
 const DAY: i64 = 86_400;
 
@@ -189,7 +192,7 @@ fn removing_a_local_image_requires_typed_confirmation() {
     scene.options.include_local = true;
     scene.list("m1", vec![StoredImage { is_from_registry: false, ..image("1", "app:1") }]);
     let plan = scene.plan(&["m1"]).unwrap();
-    assert_eq!(plan.warnings, [CleanupWarning::LocalImages(1)]);
+    assert_warnings(&plan.warnings, [expected!(LocalImages, "1 image")]);
     assert!(matches!(plan.confirm, ConfirmMode::Type(_)));
 }
 
@@ -236,7 +239,10 @@ fn volume_is_removed_only_by_typed_name_and_only_if_unused() {
     let volume =
         StoredVolume { name: "data".into(), driver: "local".into(), ..StoredVolume::default() };
     let plan = CleanupPlan::remove_volume(ClusterNo(0), &node("n2"), &volume, &[], &store).unwrap();
-    assert_eq!(plan.warnings, [CleanupWarning::DataLoss, CleanupWarning::Mounted("web".into())]);
+    assert_warnings(
+        &plan.warnings,
+        [expected!(VolumeDataDeleted, "volume's data"), expected!(VolumeMounted, "by web.")],
+    );
     let grant = cleanup_grant(ClusterNo(0), false, false).unwrap();
     assert!(plan.clone().approve(&grant, &Confirmation::Yes).is_err());
     assert!(plan.approve(&grant, &Confirmation::Typed("data".into())).is_ok());

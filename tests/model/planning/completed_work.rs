@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use skep::{
     action::{
         follow::{ActionTracker, Phase},
-        plan::{Change, ConfirmMode, Document, OnFailure, Plan, Risk, ScaleTo},
+        plan::{Change, ConfirmMode, Document, Plan, ScaleTo, WarningId},
     },
     cluster::{
         Mode, NodeState, RestartCondition, TaskState, Timestamp, UpdateState, grant::ClusterNo,
@@ -16,7 +16,8 @@ use skep::{
 
 use crate::{
     cluster_fixture::{Cluster, NOW, cluster},
-    planning::plans::{risks, warns},
+    expected_warning::{assert_warnings, expected, warns},
+    planning::plans::risks,
 };
 
 const PAUSED: &str = "update paused due to failure or early termination of task ";
@@ -81,23 +82,18 @@ fn plan(document: &Document, change: Change, c: &Cluster) -> Plan {
 fn plan_warns_that_a_short_run_stops_the_update() {
     let mut document = document(&replicas(3));
     let early_exit = |document: &Document| {
-        plan(document, Change::Force, &one_shot(3)).warnings.into_iter().find_map(|w| {
-            match w.risk {
-                Risk::EarlyExitFailsUpdate { monitor, on_failure: then } => {
-                    Some((monitor.as_secs(), then))
-                }
-                _ => None,
-            }
-        })
+        let mut warnings = plan(document, Change::Force, &one_shot(3)).warnings;
+        warnings.retain(|warning| warning.id == WarningId::EarlyExitFailsUpdate);
+        warnings
     };
-    assert_eq!(early_exit(&document), Some((5, OnFailure::Pause)));
+    assert_warnings(&early_exit(&document), [expected!(EarlyExitFailsUpdate, "5s", "pauses")]);
     document.spec["UpdateConfig"] = json!({ "Parallelism": 0 });
-    assert_eq!(early_exit(&document), None, "all tasks run at once");
+    assert_eq!(early_exit(&document), [], "all tasks run at once");
     document.spec["UpdateConfig"] =
         json!({ "FailureAction": "rollback", "Monitor": 9_000_000_000_u64 });
-    assert_eq!(early_exit(&document), Some((9, OnFailure::RollBack)));
+    assert_warnings(&early_exit(&document), [expected!(EarlyExitFailsUpdate, "9s", "rolls back")]);
     document.spec["UpdateConfig"] = json!({ "FailureAction": "continue" });
-    assert_eq!(early_exit(&document), None);
+    assert_eq!(early_exit(&document), []);
 }
 
 #[test]
@@ -111,7 +107,7 @@ fn job_change_stops_running_tasks_and_zero_completions_starts_none() {
     );
     let zero = plan(&document(&completions(2)), Change::Scale(ScaleTo::Exactly(0)), &job(2, 2));
     assert_eq!(zero.steps[0].task_summary, "the job runs no tasks");
-    assert!(!warns!(zero, Risk::JobRerun { .. }), "{:?}", zero.warnings);
+    assert!(!warns!(zero, JobRerun), "{:?}", zero.warnings);
 }
 
 #[test]
@@ -120,11 +116,11 @@ fn scaling_completed_work_to_zero_needs_only_a_simple_confirmation() {
     let done = plan(&document(&replicas(1)), zero(), &one_shot(1));
     assert!(done.warnings.is_empty() && done.confirm == ConfirmMode::Yes, "{:?}", done.warnings);
     let periodic = plan(&document(&replicas(1)), zero(), &cron());
-    assert_eq!(risks(&periodic), [Risk::NextRunCanceled]);
+    assert_warnings(&risks(&periodic), [expected!(NextRunCanceled)]);
     assert!(periodic.confirm == ConfirmMode::Yes);
     let server = cluster().manager("m1").service("work", 1);
     let server = plan(&document(&replicas(1)), zero(), &server);
-    assert_eq!(server.warnings[0].risk, Risk::AllReplicasStop);
+    assert_eq!(server.warnings[0].id, WarningId::AllReplicasStop);
     assert_ne!(server.confirm, ConfirmMode::Yes);
 }
 
@@ -132,7 +128,7 @@ fn scaling_completed_work_to_zero_needs_only_a_simple_confirmation() {
 fn scaling_an_unloaded_service_to_zero_requires_typed_confirmation() {
     let zero = Change::Scale(ScaleTo::Exactly(0));
     let plan = plan(&document(&replicas(1)), zero, &cluster().manager("m1"));
-    assert_eq!(risks(&plan), [Risk::AllReplicasStop]);
+    assert_warnings(&risks(&plan), [expected!(AllReplicasStop)]);
     assert_eq!(plan.confirm, ConfirmMode::Type("work".into()));
 }
 
@@ -157,7 +153,7 @@ fn rollback_reruns_completed_work_even_if_only_a_label_changes() {
     document.previous = Some(previous);
     let rollback = plan(&document, Change::Rollback, &one_shot(1));
     assert_eq!(rollback.steps[0].task_summary, "1 task starts");
-    assert!(warns!(rollback, Risk::OneShotRerun { tasks: 1 }));
+    assert!(warns!(rollback, OneShotRerun, "1 task"));
     let rollback = plan(&document, Change::Rollback, &cron());
     assert_eq!(
         rollback.steps[0].task_summary, "no tasks are affected",
@@ -168,8 +164,8 @@ fn rollback_reruns_completed_work_even_if_only_a_label_changes() {
     document.previous = Some(previous);
     document.spec["UpdateConfig"] = json!({ "FailureAction": "rollback" });
     let rollback = plan(&document, Change::Rollback, &one_shot(1));
-    assert!(warns!(rollback, Risk::OneShotRerun { tasks: 1 }));
-    assert!(!warns!(rollback, Risk::EarlyExitFailsUpdate { .. }), "exits are not monitored");
+    assert!(warns!(rollback, OneShotRerun, "1 task"));
+    assert!(!warns!(rollback, EarlyExitFailsUpdate), "exits are not monitored");
 }
 
 fn later(secs: i64) -> Timestamp {

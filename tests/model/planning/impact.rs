@@ -15,10 +15,10 @@ use skep::{
     action::{
         plan::{
             Advice, Change, ConfirmMode, Document, Fix, Level, LossCause, MissingData, NodeChange,
-            OverlapCause, Plan, Recording, Refusal, Risk, ScaleTo, Severity, StackPlan,
-            StackWarning, Starts, WriteTarget,
+            Plan, Recording, Refusal, ScaleTo, Severity, StackPlan, Starts, Warning, WarningId,
+            WriteTarget,
             maintenance::MaintenancePlan,
-            task::{TaskPlan, TaskRequest, TaskWarning},
+            task::{TaskPlan, TaskRequest},
         },
         spec::StackObject,
     },
@@ -34,6 +34,7 @@ use skep::{
 use crate::{
     cluster_fixture::{Cluster, NOW, cluster},
     compose::stacks::{recording, write},
+    expected_warning::{assert_warnings, expected},
 };
 
 const IMAGE: &str = "db:1";
@@ -178,7 +179,7 @@ impl Setup {
         Plan::new(ClusterNo(0), &[Document::from_service(&raw).unwrap()], change, &self.store())
     }
 
-    fn risks(&self, change: &Change) -> Vec<Risk> {
+    fn risks(&self, change: &Change) -> Vec<Warning> {
         risks(&self.plan(change))
     }
 
@@ -188,7 +189,7 @@ impl Setup {
     }
 
     /// Returns the risks of each kind of plan that takes the task off `w1` and replaces it.
-    fn risks_of_replacements(&self) -> Vec<(&'static str, Vec<Risk>)> {
+    fn risks_of_replacements(&self) -> Vec<(&'static str, Vec<Warning>)> {
         let store = self.store();
         let node = json!({
             "ID": "id-of-w1", "Version": { "Index": 2 }, "Description": { "Hostname": "w1" },
@@ -199,50 +200,64 @@ impl Setup {
         let graceful = MaintenancePlan::drain(ClusterNo(0), &"id-of-w1".into(), &store).unwrap();
         let request = TaskRequest::Restart { task: "db.1".into() };
         let restart = TaskPlan::new(ClusterNo(0), &request, &store, NOW).unwrap().warnings;
-        let restart = restart.into_iter().filter_map(|warning| match warning {
-            TaskWarning::Replacement(risk) => Some(risk),
-            _ => None,
-        });
+        let is_shared = |warning: &Warning| warning.id != WarningId::OnlyTask;
+        let restart = restart.into_iter().filter(is_shared);
         vec![
             ("force", self.risks(&Change::Force)),
             ("drain", risks(&drain)),
-            ("graceful drain", graceful.risks),
+            ("graceful drain", graceful.warnings),
             ("restart", restart.collect()),
         ]
     }
 }
 
-fn risks(plan: &Plan) -> Vec<Risk> {
-    plan.warnings.iter().map(|warning| warning.risk.clone()).collect()
+fn risks(plan: &Plan) -> Vec<Warning> {
+    plan.warnings.clone()
 }
 
-fn overlap(risks: &[Risk]) -> Option<(Option<&str>, OverlapCause)> {
-    risks.iter().find_map(|risk| match risk {
-        Risk::CopiesOverlap { mount, cause, .. } => Some((mount.as_deref(), *cause)),
-        _ => None,
-    })
+#[derive(Debug, PartialEq)]
+enum OverlapCause {
+    StartFirst,
+    SlowStop,
+    ScaleUp,
+}
+
+/// Returns the mount that two copies write to, and the cause that the fix or the advice removes.
+fn overlap(risks: &[Warning]) -> Option<(Option<&str>, OverlapCause)> {
+    let warning = expected!(CopiesOverlap).find(risks)?;
+    let mount = warning
+        .text
+        .split_once(" at once and corrupt")
+        .and_then(|(harm, _)| harm.rsplit(' ').next());
+    let cause = if matches!(warning.fix, Some((Fix::StopFirst, _))) {
+        OverlapCause::StartFirst
+    } else if warning.advice.iter().any(|advice| matches!(advice, Advice::Run(..))) {
+        OverlapCause::SlowStop
+    } else {
+        assert!(
+            warning.advice.iter().any(|advice| matches!(advice, Advice::Manual(_))),
+            "{warning:?}"
+        );
+        OverlapCause::ScaleUp
+    };
+    Some((mount, cause))
 }
 
 /// Returns the cause of each of `risks`, or `None` for one that is not about data left behind.
-fn causes(risks: &[Risk]) -> Vec<Option<LossCause>> {
-    let cause = |risk: &Risk| if let Risk::DataLeft(loss) = risk { Some(loss.cause) } else { None };
-    risks.iter().map(cause).collect()
+fn causes(risks: &[Warning]) -> Vec<Option<LossCause>> {
+    risks.iter().map(|risk| Some(risk.data_loss()?.cause)).collect()
 }
 
-fn lost_paths(risks: &[Risk]) -> Vec<String> {
-    let paths = risks.iter().find_map(|risk| match risk {
-        Risk::DataLeft(loss) if loss.cause == LossCause::Anonymous => Some(loss.paths.clone()),
-        _ => None,
-    });
-    paths.unwrap_or_default()
+fn lost_paths(risks: &[Warning]) -> Vec<String> {
+    let mut losses = risks.iter().filter_map(Warning::data_loss);
+    let anonymous = losses.find(|loss| loss.cause == LossCause::Anonymous);
+    anonymous.map(|loss| loss.paths.clone()).unwrap_or_default()
 }
 
-fn missing_image(risks: &[Risk]) -> Option<(Vec<String>, Starts, Severity)> {
-    risks.iter().find_map(|risk| match risk {
-        Risk::ImageUnavailable { nodes, starts, .. } => {
-            Some((nodes.clone(), *starts, risk.severity()))
-        }
-        _ => None,
+fn missing_image(risks: &[Warning]) -> Option<(Vec<String>, Starts, Severity)> {
+    risks.iter().find_map(|risk| {
+        let missing = risk.missing_image()?;
+        Some((missing.nodes.clone(), missing.starts, risk.severity))
     })
 }
 
@@ -436,20 +451,21 @@ fn after_forced_update(tagged: &str) -> Setup {
 
 #[test]
 fn rollback_to_a_rebuilt_tag_offers_the_earlier_build() {
-    let moved = |earlier_build: Option<&str>| Risk::TagMoved {
-        service: "db".into(),
-        image: IMAGE.into(),
-        earlier_build: earlier_build.map(str::to_owned),
-    };
     let mut setup = after_forced_update("sha256:new");
     let plan = setup.plan(&Change::Rollback);
-    assert_eq!(risks(&plan), [moved(Some("sha256:old"))]);
+    assert_warnings(
+        &risks(&plan),
+        [expected!(TagMoved, "db", IMAGE, "earlier build is sha256:old")],
+    );
     let fixed = setup.plan(&plan.fixed_change(Fix::EarlierBuild).unwrap());
     assert_eq!(fixed.steps[0].after["TaskTemplate"]["ContainerSpec"]["Image"], "sha256:old");
     assert_eq!(risks(&fixed), []);
 
     setup.facts = NodeFacts::default();
-    assert_eq!(setup.risks(&Change::Rollback), [moved(None)]);
+    assert_warnings(
+        &setup.risks(&Change::Rollback),
+        [expected!(TagMoved, "only restarts db", IMAGE)],
+    );
     assert_eq!(after_forced_update("sha256:old").risks(&Change::Rollback), []);
 }
 
@@ -471,7 +487,7 @@ fn start_pins_a_service_to_the_node_that_its_stop_recorded() {
     assert_eq!(causes(&redeployed), [Some(LossCause::MayMove)]);
 
     let pinned = running.clone().pinned();
-    assert_eq!(pinned.risks(&Change::Stop), [Risk::DownUntilStarted]);
+    assert_warnings(&pinned.risks(&Change::Stop), [expected!(DownUntilStarted)]);
     assert_eq!(pinned.after(&Change::Stop).after(&Change::Start).spec, pinned.spec);
 
     for harmless in [running.label("skep.disposable", "true"), Setup::new(1, &[])] {
@@ -497,18 +513,14 @@ fn start_fails_while_the_node_with_the_data_is_unavailable() {
 impl Setup {
     /// Returns the risks of a deploy that adds the service `renamed`, with the spec of
     /// `db` after `edit`.
-    fn risks_of_new_service(&self, edit: impl FnOnce(&mut Value)) -> Vec<Risk> {
+    fn risks_of_new_service(&self, edit: impl FnOnce(&mut Value)) -> Vec<Warning> {
         let mut spec = self.spec.clone();
         spec["Name"] = "renamed".into();
         edit(&mut spec);
         let created = write(StackObject::Service, WriteTarget::New("new".into()), spec);
         let recording = Recording { writes: vec![created], ..Recording::default() };
         let mut plan = StackPlan::new(ClusterNo(0), &recording, &self.store());
-        let risk = |warning| match warning {
-            StackWarning::Service(warning) => Some(warning.risk),
-            _ => None,
-        };
-        plan.changes.remove(0).warnings.into_iter().filter_map(risk).collect()
+        plan.changes.remove(0).warnings
     }
 }
 
@@ -516,7 +528,7 @@ impl Setup {
 fn renamed_service_must_not_start_next_to_the_old_one() {
     let setup = Setup::new(1, &[volume()]).pinned();
     let risks = setup.risks_of_new_service(|_| {});
-    assert!(matches!(&risks[..], [Risk::SecondServer { other, .. }] if other == "db"), "{risks:?}");
+    assert_warnings(&risks, [expected!(SecondServer, "and db may")]);
     for (field, value) in [("Image", json!("backup:1")), ("Args", json!(["dump"]))] {
         let sidecar = |spec: &mut Value| spec["TaskTemplate"]["ContainerSpec"][field] = value;
         assert_eq!(setup.risks_of_new_service(sidecar), [], "{field}");
@@ -539,7 +551,7 @@ fn second_server_is_recognized_by_its_device_under_any_volume_name() {
             spec["TaskTemplate"]["ContainerSpec"]["Mounts"][0] = on_device("copy", device);
         })
     };
-    assert!(matches!(risks("/srv/db/").as_slice(), [Risk::SecondServer { .. }]));
+    assert_warnings(&risks("/srv/db/"), [expected!(SecondServer)]);
     assert_eq!(risks("/srv/other"), []);
 }
 
@@ -550,11 +562,8 @@ fn new_service_that_shares_a_local_volume_is_offered_a_pin_to_the_other_service(
         spec["TaskTemplate"]["ContainerSpec"]["Image"] = "backup:1".into();
         spec["TaskTemplate"]["Placement"] = json!({});
     });
-    let service = "renamed".into();
-    let volume = "data".into();
-    let others = vec!["db".into()];
-    let pin = Some("node.hostname==w1".into());
-    assert_eq!(risks, [Risk::VolumeSplit { service, volume, others, pin }]);
+    assert_warnings(&risks, [expected!(VolumeSplit, "renamed and db get", "volume data")]);
+    assert_eq!(risks[0].fix, Some((Fix::Pin, "node.hostname==w1".into())));
 }
 
 #[test]
@@ -567,8 +576,8 @@ fn start_without_a_record_looks_for_the_volume_and_refuses_to_choose_among_copie
     let holder = Ok(NodeSurvey { volumes: vec![copy], ..Default::default() });
     setup.facts.surveys.insert("id-of-m1".into(), Ok(NodeSurvey::default()));
     setup.facts.surveys.insert("id-of-w1".into(), holder.clone());
-    let pin = Risk::StartPins { service: "db".into(), pin: "node.hostname==w1".into() };
-    assert_eq!(setup.risks(&Change::Start), [pin]);
+    let pin = expected!(StartPins, "db", "node.hostname==w1");
+    assert_warnings(&setup.risks(&Change::Start), [pin]);
 
     setup.facts.surveys.insert("id-of-m1".into(), holder);
     let reason = setup.plan(&Change::Start).skipped.remove(0).reason;
@@ -590,7 +599,7 @@ fn new_service_is_warned_away_from_nodes_that_lack_its_existing_volume() {
     let setup = setup.copy("w1", "data", PathKind::Directory);
     let risks = setup.risks_of_new_service(|_| {});
     assert_eq!(causes(&risks), [Some(LossCause::MayMove)]);
-    assert_eq!(risks[0].advice(), [Advice::Pin("node.hostname==w1".into())]);
+    assert_eq!(risks[0].advice, [Advice::Pin("node.hostname==w1".into())]);
     assert_eq!(setup.pinned().risks_of_new_service(|_| {}), []);
 }
 
@@ -612,7 +621,7 @@ fn replacing_moving_or_removing_the_volume_of_a_service_is_a_danger() {
 #[test]
 fn anonymous_volume_is_a_danger_unless_its_replica_is_scaled_away() {
     let anonymous = [json!({ "Type": "volume", "Target": "/data" })];
-    let severity = |replicas, change| Setup::new(replicas, &anonymous).risks(&change)[0].severity();
+    let severity = |replicas, change| Setup::new(replicas, &anonymous).risks(&change)[0].severity;
     assert_eq!([severity(1, Change::Force), severity(3, Change::Force)], [Severity::Danger; 2]);
     assert_eq!(severity(3, Change::Scale(ScaleTo::Exactly(2))), Severity::Caution);
 }
@@ -620,10 +629,7 @@ fn anonymous_volume_is_a_danger_unless_its_replica_is_scaled_away() {
 #[test]
 fn mistyped_overlap_label_is_reported() {
     let risks = |value| Setup::new(1, &[]).label("skep.overlap", value).risks(&Change::Force);
-    assert_eq!(
-        risks("Never"),
-        [Risk::UnknownLabelValue { service: "db".into(), value: "Never".into() }]
-    );
+    assert_warnings(&risks("Never"), [expected!(UnknownLabelValue, "skep.overlap=Never of db")]);
     assert_eq!(risks("never"), []);
 }
 
@@ -635,7 +641,7 @@ fn removing_any_pin_and_starting_without_the_volume_are_reported() {
     assert_eq!(causes(&risks), [Some(LossCause::MayMove)]);
 
     let stopped = pinned.after(&Change::Stop).images("w1", Vec::new());
-    assert!(matches!(stopped.risks(&Change::Start).as_slice(), [Risk::VolumeGone { .. }]));
+    assert_warnings(&stopped.risks(&Change::Start), [expected!(VolumeGone)]);
     assert_eq!(stopped.copy("w1", "data", PathKind::Directory).risks(&Change::Start), []);
 }
 
@@ -662,7 +668,7 @@ fn replica_that_is_down_adds_no_data_warning_to_a_service_that_fills_every_node(
     let mut setup = Setup::new(2, &[volume()]);
     setup.cluster.tasks.truncate(1);
     let warns = |setup: &Setup| {
-        setup.risks(&Change::Force).iter().any(|risk| matches!(risk, Risk::DataLeft(_)))
+        setup.risks(&Change::Force).iter().any(|risk| risk.id == WarningId::DataLeft)
     };
     assert!(!warns(&setup));
     setup.cluster = setup.cluster.node("w2");

@@ -4,7 +4,7 @@ use serde_json::json;
 use skep::{
     action::{
         follow::{ActionTracker, Phase},
-        plan::{Change, ConfirmMode, Document, Impact, NodeChange, OnFailure, Plan, Refusal, Risk},
+        plan::{Change, ConfirmMode, Document, NodeChange, Plan, Refusal, Severity, WarningId},
     },
     cluster::{
         Availability, Mode, NodeState, Platform, PublishMode, Reachability, Role, TaskState,
@@ -14,7 +14,8 @@ use skep::{
 
 use crate::{
     cluster_fixture::{Cluster, NOW, ago, cluster},
-    planning::plans::{risks, warns},
+    expected_warning::{assert_warnings, expected, warns},
+    planning::plans::risks,
 };
 
 fn document(c: &Cluster, name: &str) -> Document {
@@ -115,7 +116,7 @@ fn draining_the_last_active_node_requires_typing_its_name() {
     }
     let plan = plan(&c, "w1", NodeChange::Availability(Availability::Drain));
     assert_eq!(plan.confirm, ConfirmMode::Type("w1".into()));
-    assert_eq!(plan.warnings[0].risk, Risk::NoOtherNode);
+    assert_eq!(plan.warnings[0].id, WarningId::NoOtherNode);
 }
 
 #[test]
@@ -231,7 +232,7 @@ fn only_workers_that_are_not_ready_can_be_removed() {
     let removal = plan(&unknown, "w1", NodeChange::Remove);
     assert!(removal.skipped.is_empty(), "{removal:?}");
     assert_eq!(removal.confirm, ConfirmMode::Type("w1".into()));
-    assert!(warns!(removal, Risk::NodeMayBeRunning(NodeState::Unknown)), "{removal:?}");
+    assert!(warns!(removal, NodeMayBeRunning, "is unknown"), "{removal:?}");
     let plan = plan(&c, "w3", NodeChange::Remove);
     assert_eq!(plan.confirm, ConfirmMode::Type("w3".into()));
     assert_eq!(plan.steps[0].command, "docker node rm w3");
@@ -247,17 +248,13 @@ fn removal_names_what_depends_on_the_node() {
     let c = c.down("w1", "heartbeat failure").down("w2", "heartbeat failure");
 
     let pinned = plan(&c, "w1", NodeChange::Remove);
-    assert!(warns!(pinned, Risk::LastEligibleNode { services } if services[..] == ["db"]));
-    assert!(warns!(pinned, Risk::DataStaysOnNode { places } if places[..] == ["data of db"]));
-    assert!(warns!(pinned, Risk::NodeLabelsDeleted { labels } if labels[..] == ["disk=ssd"]));
+    assert!(warns!(pinned, LastEligibleNode, "of db."));
+    assert!(warns!(pinned, DataStaysOnNode, "in data of db stays"));
+    assert!(warns!(pinned, NodeLabelsDeleted, "deleted: disk=ssd."));
 
     let unused = plan(&c, "w2", NodeChange::Remove);
-    assert!(!warns!(
-        unused,
-        Risk::LastEligibleNode { .. }
-            | Risk::DataStaysOnNode { .. }
-            | Risk::NodeLabelsDeleted { .. }
-    ));
+    assert!(!warns!(unused, LastEligibleNode) && !warns!(unused, DataStaysOnNode));
+    assert!(!warns!(unused, NodeLabelsDeleted));
 }
 
 #[test]
@@ -273,7 +270,7 @@ fn label_change_shows_its_flags_and_warns_about_constraints() {
     let labels = [("zone".to_owned(), Some("b c".to_owned()))].into();
     let plan = plan(&c, "w1", NodeChange::Labels(labels));
     assert_eq!(plan.steps[0].command, "docker node update --label-add 'zone=b c' w1");
-    assert_eq!(plan.warnings[0].risk, Risk::ConstraintsViolated { services: vec!["web".into()] });
+    assert_warnings(&plan.warnings[..1], [expected!(ConstraintsViolated, "of web stop")]);
     assert_eq!(plan.confirm, ConfirmMode::Type("w1".into()));
 }
 
@@ -306,12 +303,9 @@ fn plan_reports_tasks_evicted_by_a_role_or_label_change() {
         assert!(touches.starts_with(stranded_text) && !touches.contains("no task"), "{touches}");
         assert_eq!(plan.confirm, ConfirmMode::Type("w1".into()));
         let warnings = risks(&plan);
-        let only = || vec!["only".to_owned()];
-        assert!(warnings.contains(&Risk::ConstraintsViolated { services: only() }), "{warnings:?}");
-        assert!(
-            warnings.contains(&Risk::Evicted { impact: Impact::Outage, services: only() }),
-            "{warnings:?}"
-        );
+        assert!(expected!(ConstraintsViolated, "of only stop").is_in(&warnings), "{warnings:?}");
+        let outage = expected!(Evicted, "only goes down because no other node").find(&warnings);
+        assert_eq!(outage.map(|outage| outage.severity), Some(Severity::Danger), "{warnings:?}");
     }
     let demoted =
         plan(&constrained_to("node.role==manager", "m2"), "m2", NodeChange::Role(Role::Worker));
@@ -612,41 +606,28 @@ fn drain_warns_about_updates_that_it_would_interrupt() {
         (c.tasks[0].created, c.tasks[0].since) = (Some(ago(22)), Some(ago(20)));
         edit(&mut c);
         let warnings = risks(&plan(&c, "w1", drain()));
-        warnings.into_iter().find(|risk| matches!(risk, Risk::UpdateInterrupted { .. }))
+        expected!(UpdateInterrupted).find(&warnings).map(ToString::to_string)
     };
     let policy = |action: &str, seconds: u64| json!({ "FailureAction": action, "Monitor": seconds * 1_000_000_000 });
     let unchanged = |_: &mut Cluster| ();
-    let interrupts = |is_rollback, then, is_certain| {
-        Some(Risk::UpdateInterrupted {
-            service: "api".into(),
-            is_rollback,
-            on_failure: then,
-            is_certain,
-        })
-    };
-    assert_eq!(
-        warning(policy("rollback", 60), &unchanged),
-        interrupts(false, OnFailure::RollBack, true)
-    );
-    assert_eq!(warning(policy("pause", 60), &unchanged), interrupts(false, OnFailure::Pause, true));
+    let interrupts = |effect: &str| Some(format!("This {effect} of api that is in progress."));
+    assert_eq!(warning(policy("rollback", 60), &unchanged), interrupts("rolls back the update"));
+    assert_eq!(warning(policy("pause", 60), &unchanged), interrupts("pauses the update"));
     assert_eq!(warning(policy("continue", 60), &unchanged), None);
     assert_eq!(warning(policy("pause", 15), &unchanged), None, "the monitor period has passed");
     let starting = |c: &mut Cluster| c.tasks[0].state = TaskState::Starting;
-    assert_eq!(warning(json!({}), &starting), interrupts(false, OnFailure::Pause, false));
+    assert_eq!(warning(json!({}), &starting), interrupts("may pause the update"));
     let old = |c: &mut Cluster| c.tasks[0].created = Some(ago(200));
     assert_eq!(warning(policy("rollback", 600), &old), None, "the task predates the update");
     let mut tolerant = policy("rollback", 60);
     tolerant["MaxFailureRatio"] = 0.5.into();
     assert_eq!(warning(tolerant.clone(), &unchanged), None, "one of the two tasks may fail");
     tolerant["MaxFailureRatio"] = 0.4.into();
-    assert_eq!(warning(tolerant, &unchanged), interrupts(false, OnFailure::RollBack, false));
+    assert_eq!(warning(tolerant, &unchanged), interrupts("may roll back the update"));
     let rolling_back = |c: &mut Cluster| {
         c.last().update.as_mut().unwrap().state = UpdateState::RollbackStarted;
     };
-    assert_eq!(
-        warning(policy("rollback", 60), &rolling_back),
-        interrupts(true, OnFailure::Pause, true)
-    );
+    assert_eq!(warning(policy("rollback", 60), &rolling_back), interrupts("pauses the rollback"));
 }
 
 /// Removing a lost node also terminates its tasks that were replaced long ago.
@@ -656,17 +637,12 @@ fn removal_and_label_change_warn_about_updates_that_they_would_interrupt() {
     c.last().spec = json!({ "UpdateConfig": { "Monitor": 60_000_000_000_u64 } }).to_string().into();
     c.tasks[0].created = Some(ago(22));
     c.tasks[0].since = Some(ago(20));
-    let pauses = Risk::UpdateInterrupted {
-        service: "only".into(),
-        is_rollback: false,
-        on_failure: OnFailure::Pause,
-        is_certain: true,
-    };
-    assert!(risks(&plan(&c, "w1", relabel("y"))).contains(&pauses));
-    assert!(!warns!(plan(&c, "w1", relabel("x")), Risk::UpdateInterrupted { .. }));
+    let pauses = expected!(UpdateInterrupted, "pauses the update of only");
+    assert!(pauses.is_in(&risks(&plan(&c, "w1", relabel("y")))));
+    assert!(!warns!(plan(&c, "w1", relabel("x")), UpdateInterrupted));
     c.nodes[3].state = NodeState::Down;
     c.tasks[0].desired = TaskState::Shutdown;
-    assert!(risks(&plan(&c, "w1", NodeChange::Remove)).contains(&pauses));
+    assert!(pauses.is_in(&risks(&plan(&c, "w1", NodeChange::Remove))));
 }
 
 #[test]
@@ -942,7 +918,7 @@ fn promotion_warns_about_a_down_node_and_an_even_manager_count() {
         "w1",
         NodeChange::Role(Role::Manager),
     );
-    assert!(warns!(plan, Risk::UnreachableManager(NodeState::Down)), "{plan:?}");
-    assert!(warns!(plan, Risk::EvenManagerCount(4)), "{plan:?}");
+    assert!(warns!(plan, UnreachableManager, "is down"), "{plan:?}");
+    assert!(warns!(plan, EvenManagerCount, "4 managers"), "{plan:?}");
     assert_eq!(plan.confirm, ConfirmMode::Type("w1".into()));
 }

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use skep::{
-    action::plan::{Risk, StackChange, StackPlan, StackWarning},
+    action::plan::{StackChange, StackPlan},
     cluster::{Mode, Port, PublishMode, TaskState, grant::ClusterNo, spec::template_fingerprint},
 };
 
 use crate::{
     cluster_fixture::Cluster,
     compose::stacks::{recording, sent_spec, stored, swarm},
+    expected_warning::warns,
 };
 
 /// Plans a deploy. `common` edits both the stored and the new spec, and `change` only the new one.
@@ -62,7 +63,7 @@ fn global_tasks_on_excluded_nodes_stop_without_a_rollout() {
 fn global_service_that_matches_no_node_is_an_outage() {
     let change = constrain_global("node.hostname==nowhere");
     assert_eq!((change.restarts, change.unplaced), (Some(2), Some(0)));
-    assert!(change.warnings.contains(&StackWarning::from(Risk::UpdateCausesOutage)));
+    assert!(warns!(change, UpdateCausesOutage));
 }
 
 #[test]

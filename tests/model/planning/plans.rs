@@ -4,31 +4,26 @@ use serde_json::json;
 use skep::{
     action::{
         plan::{
-            ApprovalError, Change, ConfirmMode, Confirmation, Document, Plan, Refusal, Risk,
-            ScaleTo, Shortage, Skipped,
+            ApprovalError, Change, ConfirmMode, Confirmation, Document, Plan, Refusal, ScaleTo,
+            Skipped, Warning,
         },
         spec::ImageError,
     },
     cluster::{
         Mode, NodeState, PublishMode, TaskState, UpdateState, grant::ClusterNo,
-        scheduling::CapacityLimit, spec::template_fingerprint,
+        spec::template_fingerprint,
     },
     commands::write_grant,
 };
 
-use crate::cluster_fixture::{Cluster, cluster};
-
-/// Returns true if a plan has a warning whose [`Risk`] matches the pattern.
-macro_rules! warns {
-    ($plan:expr, $risk:pat $(if $guard:expr)?) => {
-        $plan.warnings.iter().any(|warning| matches!(&warning.risk, $risk $(if $guard)?))
-    };
-}
-pub(crate) use warns;
+use crate::{
+    cluster_fixture::{Cluster, cluster},
+    expected_warning::{expected, warns},
+};
 
 /// Returns the risks that a plan warns about, most severe first.
-pub fn risks(plan: &Plan) -> Vec<Risk> {
-    plan.warnings.iter().map(|warning| warning.risk.clone()).collect()
+pub fn risks(plan: &Plan) -> Vec<Warning> {
+    plan.warnings.clone()
 }
 
 fn document(name: &str, replicas: u64) -> Document {
@@ -55,7 +50,7 @@ fn scale_warns_when_replicas_exceed_the_placement_limit() {
     let plan = plan(Change::Scale(ScaleTo::Exactly(5)), &swarm());
     let message = "the limit is 1 per node, with 2 eligible nodes";
     assert!(
-        warns!(plan, Risk::Unschedulable(s) if s.fitting == 2 && s.to_string() == message),
+        warns!(plan, Unschedulable, "Only 2", format!("run: {message}.")),
         "{:?}",
         plan.warnings
     );
@@ -127,7 +122,8 @@ fn nodes_in_unknown_state_cause_no_warning() {
         let mut swarm = swarm();
         swarm.nodes.iter_mut().for_each(|node| node.state = state.clone());
         let plan = plan(Change::Scale(ScaleTo::Exactly(1)), &swarm);
-        warns!(plan, Risk::Unschedulable(Shortage { limit: CapacityLimit::Nodes, .. }))
+        warns!(plan, Unschedulable, "no node is ready and active")
+            || warns!(plan, Unschedulable, "no active node matches")
     };
     assert!(warned(NodeState::Down) && !warned(NodeState::Unknown));
 }
@@ -160,17 +156,16 @@ fn plan_warns_before_repeating_a_recent_failure() {
     std::sync::Arc::make_mut(&mut on_nine.tasks[0].spec).image = "api:9".into();
     let to_nine = plan(Change::Image("api:9".into()), &on_nine);
     let error = "No such image: api:9";
-    let expected = Risk::ImageFailedBefore { image: "api:9".into(), error: error.into() };
-    assert!(risks(&to_nine).contains(&expected), "{:?}", to_nine.warnings);
+    let expected = expected!(ImageFailedBefore, "used api:9", error);
+    assert!(expected.is_in(&risks(&to_nine)), "{:?}", to_nine.warnings);
     assert_eq!(to_nine.confirm, ConfirmMode::Type("web".into()));
     for change in [Change::Force, Change::Scale(ScaleTo::Exactly(3))] {
         let plan = plan(change, &c);
-        let fails =
-            Risk::NewTasksFail { service: "web".into(), error: error.into(), is_certain: true };
-        assert!(risks(&plan).contains(&fails), "{:?}", plan.warnings);
+        let fails = expected!(NewTasksFail, "web will fail", error);
+        assert!(fails.is_in(&risks(&plan)), "{:?}", plan.warnings);
     }
     let scale_down = plan(Change::Scale(ScaleTo::Exactly(1)), &swarm());
-    assert!(!warns!(scale_down, Risk::NewTasksFail { .. }), "{:?}", scale_down.warnings);
+    assert!(!warns!(scale_down, NewTasksFail), "{:?}", scale_down.warnings);
 }
 
 /// `docker service scale` keeps running replicas, as long as they stay evenly spread across nodes.
@@ -239,8 +234,7 @@ fn rollback_does_not_blame_the_image_for_a_failing_mount() {
         let mut c = c.clone();
         std::sync::Arc::make_mut(&mut c.tasks.last_mut().unwrap().spec).template = template;
         let plan = Plan::new(ClusterNo(0), &[document.clone()], &Change::Rollback, &c.store());
-        let blames =
-            warns!(plan, Risk::RollbackKeepsFailingImage { image, .. } if image == "api:1");
+        let blames = warns!(plan, RollbackKeepsFailingImage, "image api:1, whose");
         (plan.confirm, blames)
     };
     assert_eq!(roll_back(2), (ConfirmMode::Yes, false));
@@ -274,11 +268,8 @@ fn replicas_that_fit_exactly_cause_no_warning() {
         let change = Change::Scale(ScaleTo::Exactly(replicas));
         let plan = Plan::new(ClusterNo(0), &[document.clone()], &change, &c.store());
         (
-            warns!(plan, Risk::Unschedulable(Shortage { limit: CapacityLimit::Port(80), .. })),
-            warns!(
-                plan,
-                Risk::Unschedulable(Shortage { limit: CapacityLimit::Resource { .. }, .. })
-            ),
+            warns!(plan, Unschedulable, "host port 80"),
+            warns!(plan, Unschedulable, "unreserved") || warns!(plan, Unschedulable, "to reserve"),
         )
     };
     assert_eq!(warned(3), (false, false), "3 nodes with 6 GiB in total, 2 GiB reserved");
@@ -295,7 +286,7 @@ fn only_fixed_host_ports_limit_replicas() {
             { "PublishMode": mode, "PublishedPort": published, "TargetPort": 80 }] });
         let change = Change::Scale(ScaleTo::Exactly(9));
         let plan = Plan::new(ClusterNo(0), &[document], &change, &swarm().store());
-        warns!(plan, Risk::Unschedulable(Shortage { limit: CapacityLimit::Port(_), .. }))
+        warns!(plan, Unschedulable, "host port")
     };
     assert!(warned("host", 80));
     assert!(!warned("host", 0) && !warned("ingress", 80));
@@ -305,8 +296,8 @@ fn only_fixed_host_ports_limit_replicas() {
 fn image_update_warns_about_running_update_and_missing_digest() {
     let busy = swarm().update(UpdateState::Updating, "update in progress");
     let plan = plan(Change::Image("api:2".into()), &busy);
-    assert!(warns!(plan, Risk::UpdateInProgress(UpdateState::Updating)), "{:?}", plan.warnings);
-    assert!(warns!(plan, Risk::ImageNotPinned { .. }), "{:?}", plan.warnings);
+    assert!(warns!(plan, UpdateInProgress, "the update"), "{:?}", plan.warnings);
+    assert!(warns!(plan, ImageNotPinned), "{:?}", plan.warnings);
 }
 
 #[test]
@@ -409,8 +400,8 @@ fn changing_the_tag_drops_the_old_digest() {
         let step = &plan.steps[0];
         assert_eq!(step.after["TaskTemplate"]["ContainerSpec"]["Image"], "api:2");
         assert_eq!(step.command, "docker service update --no-resolve-image --image api:2 web");
-        assert!(warns!(plan, Risk::OldDigestDropped { .. }), "{:?}", plan.warnings);
-        assert!(warns!(plan, Risk::ImageNotPinned { .. }), "{:?}", plan.warnings);
+        assert!(warns!(plan, OldDigestDropped), "{:?}", plan.warnings);
+        assert!(warns!(plan, ImageNotPinned), "{:?}", plan.warnings);
     }
     let short = Change::Image("api:2@sha256:0123".into());
     let refused = Plan::new(ClusterNo(0), &[document], &short, &swarm().store());
@@ -461,7 +452,7 @@ fn start_first_update_warns_when_old_tasks_block_new_ones() {
             &Change::Force,
             &cluster.store(),
         );
-        warns!(plan, Risk::StartFirstBlocked { .. })
+        warns!(plan, StartFirstBlocked)
     };
     for resource in ["port", "reservation", "place"] {
         let (mut cluster, mut document) = service_holding(resource);
@@ -494,17 +485,18 @@ fn update_warns_it_cannot_finish_when_replicas_exceed_capacity() {
         Plan::new(ClusterNo(0), std::slice::from_ref(document), change, &c.store())
     };
     let three = document("web", 3);
-    let stalls = |plan: &Plan| warns!(plan, Risk::UpdateCannotFinish { .. });
-    let two_fit = |desired, is_certain| Risk::UpdateCannotFinish {
-        is_rollback: false,
-        is_certain,
-        capacity: 2,
-        desired,
-        can_scale: true,
+    let stalls = |plan: &Plan| warns!(plan, UpdateCannotFinish);
+    let two_fit = |desired, outlook| {
+        expected!(
+            UpdateCannotFinish,
+            format!("update {outlook} finish"),
+            format!("2 of {desired} tasks"),
+            "Scale to 2"
+        )
     };
     let plan = plan_for(&c, &three, &Change::Force);
     let impact = &plan.steps[0].task_summary;
-    assert!(risks(&plan).contains(&two_fit(3, true)), "{:?}", plan.warnings);
+    assert!(two_fit(3, "can't").is_in(&risks(&plan)), "{:?}", plan.warnings);
     assert!(impact.starts_with("up to 2 running tasks are replaced, 1 at a time"), "{impact}");
     assert!(!impact.contains("start;") && !impact.contains("starts"), "{impact}");
 
@@ -516,13 +508,13 @@ fn update_warns_it_cannot_finish_when_replicas_exceed_capacity() {
     more["Mode"]["Replicated"]["Replicas"] = 3.into();
     more["TaskTemplate"]["ForceUpdate"] = 1.into();
     let plan = plan_for(&swarm(), &document("web", 2), &Change::Spec(Box::new(more)));
-    assert!(risks(&plan).contains(&two_fit(3, false)), "{:?}", plan.warnings);
+    assert!(two_fit(3, "may not").is_in(&risks(&plan)), "{:?}", plan.warnings);
 
     let mut start_first = three.clone();
     start_first.spec["UpdateConfig"] = json!({ "Order": "start-first" });
     let plan = plan_for(&c, &start_first, &Change::Force);
     assert!(
-        warns!(plan, Risk::StartFirstBlocked { stop_first_works: false, .. }),
+        warns!(plan, StartFirstBlocked) && !warns!(plan, StartFirstBlocked, "Use stop-first"),
         "{:?}",
         plan.warnings
     );
@@ -534,7 +526,7 @@ fn update_warns_it_cannot_finish_when_replicas_exceed_capacity() {
     let mut updating = c.update(UpdateState::Updating, "update in progress");
     updating.last().template = 7;
     let scaled = |to| plan_for(&updating, &three, &Change::Scale(ScaleTo::Exactly(to)));
-    assert!(risks(&scaled(4)).contains(&two_fit(4, true)) && !stalls(&scaled(2)));
+    assert!(two_fit(4, "can't").is_in(&risks(&scaled(4))) && !stalls(&scaled(2)));
 }
 
 /// The engine stops old tasks even if their replacements can't be scheduled.
@@ -599,11 +591,7 @@ fn update_warns_when_new_tasks_are_unschedulable() {
 
     let warned = |c: &Cluster, change: &dyn Fn(&mut serde_json::Value), message: &str| {
         let plan = plan_of(c, change);
-        assert!(
-            warns!(plan, risk @ Risk::Unschedulable(_) if risk.to_string().contains(message)),
-            "{message}: {:?}",
-            plan.warnings
-        );
+        assert!(warns!(plan, Unschedulable, message), "{message}: {:?}", plan.warnings);
     };
     warned(&c, &reserve(json!({ "NanoCPUs": 8_000_000_000_u64 })), "no node has 8 CPU to reserve");
     warned(&c, &reserve(gpus(2)), "no node has 2 gpu to reserve (n2 has the most, 1 gpu)");
@@ -630,7 +618,7 @@ fn update_warns_when_new_tasks_are_unschedulable() {
         std::sync::Arc::make_mut(&mut task.spec).reserved.memory = 4 << 30;
     }
     let fits = plan_of(&c, &reserve(json!({ "MemoryBytes": 4_u64 << 30 })));
-    assert!(!warns!(fits, Risk::Unschedulable(_)), "{:?}", fits.warnings);
+    assert!(!warns!(fits, Unschedulable), "{:?}", fits.warnings);
     assert!(fits.steps[0].task_summary.starts_with("2 running tasks are replaced"));
     warned(&c, &reserve(json!({ "MemoryBytes": 5_u64 << 30 })), "has the most, 4 GiB");
     let label = plan_of(&c, &|spec| spec["Labels"] = json!({ "a": "b" }));
@@ -650,7 +638,7 @@ fn start_first_update_warns_when_no_node_has_spare_capacity() {
     let full = plan(3);
     let message = "no node has 2.5 CPU to reserve";
     assert!(
-        warns!(full, Risk::NoCapacityForStartFirst(s) if s.to_string().starts_with(message)),
+        warns!(full, NoCapacityForStartFirst, format!("ones: {message}")),
         "{:?}",
         full.warnings
     );
@@ -658,12 +646,9 @@ fn start_first_update_warns_when_no_node_has_spare_capacity() {
     let free = plan(1);
     assert!(free.steps[0].task_summary.starts_with("2 running tasks are replaced"));
     assert!(
-        !warns!(
-            free,
-            Risk::NoCapacityForStartFirst(_)
-                | Risk::Unschedulable(_)
-                | Risk::StartFirstBlocked { .. }
-        ),
+        !warns!(free, NoCapacityForStartFirst)
+            && !warns!(free, Unschedulable)
+            && !warns!(free, StartFirstBlocked),
         "{:?}",
         free.warnings
     );
@@ -753,6 +738,6 @@ fn failure_is_only_a_possibility_while_the_latest_task_runs() {
         c = c.task(1, TaskState::Failed, "task: non-zero exit (1)", age);
     }
     let plan = plan(Change::Force, &c.task(1, TaskState::Running, "", 20));
-    assert!(warns!(plan, Risk::NewTasksFail { is_certain: false, .. }), "{:?}", plan.warnings);
-    assert!(!warns!(plan, Risk::NewTasksFail { is_certain: true, .. }), "{:?}", plan.warnings);
+    assert!(warns!(plan, NewTasksFail, "will probably fail"), "{:?}", plan.warnings);
+    assert!(!warns!(plan, NewTasksFail, "will fail"), "{:?}", plan.warnings);
 }

@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use serde_json::{Value, json};
 use skep::{
     action::plan::{
-        Advice, Change, ConfirmMode, Confirmation, Document, Fix, Impact, NodeChange, Plan, Risk,
-        ScaleTo, Severity, Warning,
+        Advice, Change, ConfirmMode, Confirmation, DataLoss, Document, Fix, NodeChange, Plan,
+        ScaleTo, Severity, Warning, WarningId,
     },
     cluster::{
         Availability, Mode, RestartCondition, RestartPolicy, TaskState,
@@ -16,7 +16,10 @@ use skep::{
     },
 };
 
-use crate::cluster_fixture::{Cluster, ago, cluster};
+use crate::{
+    cluster_fixture::{Cluster, ago, cluster},
+    expected_warning::{expected, warns},
+};
 
 /// Returns a cluster whose one-replica service `db` runs on `w1` and has the volume `data`.
 fn database(volume_driver: &str) -> Cluster {
@@ -68,15 +71,14 @@ fn remove_label(c: &Cluster) -> Plan {
     plan_node(c, NodeChange::Labels([("disk".to_owned(), None)].into()))
 }
 
-fn has(plan: &Plan, is_expected: impl Fn(&Risk) -> bool) -> bool {
-    plan.warnings.iter().any(|warning| is_expected(&warning.risk))
+fn has(plan: &Plan, is_expected: impl Fn(&Warning) -> bool) -> bool {
+    plan.warnings.iter().any(is_expected)
 }
 
 fn warns_about_volume(plan: &Plan) -> bool {
-    has(
-        plan,
-        |risk| matches!(risk, Risk::DataLeft(loss) if loss.is_move() && loss.places == ["the volume data"]),
-    )
+    has(plan, |risk| {
+        risk.data_loss().is_some_and(|loss| loss.is_move() && loss.places == ["the volume data"])
+    })
 }
 
 #[test]
@@ -154,7 +156,7 @@ fn drain_warns_about_bind_mounts_that_may_hold_data() {
         mount.kind = "bind".into();
         mount.source = source.into();
         mount.read_only = read_only;
-        let is_about_files = |risk: &Risk| matches!(risk, Risk::DataLeft(loss) if loss.is_move());
+        let is_about_files = |risk: &Warning| risk.data_loss().is_some_and(DataLoss::is_move);
         assert_eq!(has(&drain(&c), is_about_files), warns, "{source}");
     }
 }
@@ -170,10 +172,9 @@ fn update_warns_about_a_bind_mount_only_if_the_task_may_leave_it() {
         spec["TaskTemplate"]["ContainerSpec"]["Mounts"] =
             json!([{ "Type": "bind", "Source": "/srv/db", "Target": "/data" }]);
         spec["Labels"] = labels;
-        has(
-            &plan_service(&c, &spec, &Change::Force),
-            |risk| matches!(risk, Risk::DataLeft(loss) if loss.is_move()),
-        )
+        has(&plan_service(&c, &spec, &Change::Force), |risk| {
+            risk.data_loss().is_some_and(DataLoss::is_move)
+        })
     };
     let pin = format!("node.id=={}", c.tasks[0].node.as_ref().unwrap());
     assert!(warns(&[], json!({})));
@@ -227,7 +228,8 @@ fn return_to_an_earlier_copy_is_told_from_a_move_to_an_empty_node() {
         });
         let documents = [Document::from_service(&raw).unwrap()];
         let plan = Plan::new(ClusterNo(0), &documents, &Change::Rollback, &c.store());
-        let returns = |risk: &Risk| matches!(risk.advice(), [Advice::Return(node)] if node == "m1");
+        let returns =
+            |risk: &Warning| matches!(&risk.advice[..], [Advice::Return(node)] if node == "m1");
         (has(&plan, returns), warns_about_volume(&plan))
     };
     let strayed = with_earlier_task_on_m1(database("local"), TaskState::Shutdown, 86_400);
@@ -260,7 +262,7 @@ fn port_change_does_not_reach_a_task_that_outlived_a_placement_change() {
         task_spec.template = template;
         task_spec.constraints = task_constraints;
         let plan = plan_service(&c, &before, &Change::Spec(Box::new(after.clone())));
-        assert_eq!(has(&plan, |risk| *risk == Risk::PortsNotApplied { tasks: 1 }), keeps_ports);
+        assert_eq!(warns!(plan, PortsNotApplied, "1 running task"), keeps_ports);
     }
 }
 
@@ -303,11 +305,8 @@ fn constraints_match_as_in_swarmkit() {
 fn constraint_with_an_unknown_key_predicts_an_outage() {
     let typo = Change::Spec(Box::new(spec(&["node.label.zone==a"])));
     let plan = plan_service(&database("nfs"), &spec(&[]), &typo);
-    assert_eq!(plan.warnings[0].risk, Risk::UpdateCausesOutage);
-    assert!(has(
-        &plan,
-        |risk| matches!(risk, Risk::Unschedulable(shortage) if shortage.fitting == 0)
-    ));
+    assert_eq!(plan.warnings[0].id, WarningId::UpdateCausesOutage);
+    assert!(warns!(plan, Unschedulable, "New tasks will stay pending"));
     assert_eq!(plan.confirm, ConfirmMode::Type("db".into()));
 }
 
@@ -352,10 +351,7 @@ fn eviction_warns_when_the_restart_policy_prevents_a_replacement() {
             let leaving = &plan.steps[0].evictions[0];
             assert_eq!(leaving.no_restart, expected, "{policy:?} after {restarts:?}");
             assert_eq!(leaving.successful_moves(), u64::from(expected.is_none()));
-            assert_eq!(
-                has(&plan, |risk| matches!(risk, Risk::NotRestarted { .. })),
-                expected.is_some()
-            );
+            assert_eq!(has(&plan, |risk| risk.id == WarningId::NotRestarted), expected.is_some());
         }
     }
 }
@@ -371,18 +367,24 @@ fn finished_one_shot_is_not_rerun_when_scaled_to_zero() {
         after["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["A=1"]);
         after["Mode"]["Replicated"]["Replicas"] = replicas.into();
         let plan = plan_service(&c, &spec(&[]), &Change::Spec(Box::new(after)));
-        has(&plan, |risk| matches!(risk, Risk::OneShotRerun { .. }))
+        has(&plan, |risk| risk.id == WarningId::OneShotRerun)
     };
     assert!(reruns(1) && !reruns(0));
 }
 
 #[test]
 fn warning_keys_ignore_counts_but_not_services() {
-    let keys = |risk| Warning::from(risk).keys();
-    assert_eq!(keys(Risk::JobRerun { completed: 1 }), keys(Risk::JobRerun { completed: 9 }));
-    let outage = |name: &str| Risk::Evicted { impact: Impact::Outage, services: vec![name.into()] };
-    assert_ne!(keys(outage("db")), keys(outage("dbs")));
-    assert_eq!(outage("db").severity(), Severity::Danger);
+    let rerun = |text| Warning::caution(WarningId::JobRerun, text).keys();
+    assert_eq!(rerun("1 completed task"), rerun("9 completed tasks"));
+    assert_eq!(rerun("1 completed task").len(), 1);
+
+    let plan = drain(&database("nfs"));
+    let eviction = expected!(Evicted).find(&plan.warnings).unwrap();
+    assert_eq!((eviction.severity, eviction.affected.concat()), (Severity::Danger, "db".into()));
+    assert_ne!(
+        eviction.keys(),
+        Warning { affected: vec!["dbs".into()], ..eviction.clone() }.keys()
+    );
 }
 
 #[test]

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use skep::{
     action::plan::{
         Change, CheckGap, Credentials, Document, ImageFacts, ImageQuery, ImageStatus, Plan,
-        Refusal, ResolvedImage, Risk, Severity, TagCheck,
+        Refusal, ResolvedImage, Severity, TagCheck,
     },
     cluster::{
         Manifest, Platform, RegistryError, TaskState,
@@ -17,7 +17,7 @@ use skep::{
 
 use crate::{
     cluster_fixture::{Cluster, cluster},
-    planning::plans::warns,
+    expected_warning::{expected, warns},
 };
 
 const LOGIN: &str = "encoded-login";
@@ -93,7 +93,7 @@ fn resolved_image_is_pinned_with_its_platforms_and_login() {
     assert_eq!(plan.steps[0].credentials(), Some(LOGIN));
     let command = format!("docker service update --with-registry-auth --image {pinned} web");
     assert_eq!(plan.steps[0].command, command);
-    assert!(!warns!(plan, Risk::ImageNotPinned { .. }) && !format!("{plan:?}").contains(LOGIN));
+    assert!(!warns!(plan, ImageNotPinned) && !format!("{plan:?}").contains(LOGIN));
 
     let canary = plan.steps[0].change.clone().with_canary(Some(Duration::from_secs(5)));
     let canary = Plan::new(ClusterNo(0), &[document("api:1")], &canary, &swarm().store());
@@ -125,7 +125,7 @@ fn edit_of_several_fields_is_pinned_even_after_a_conflict() {
 fn unreachable_registry_is_reported_and_leaves_the_image_unpinned() {
     let plan = update(("api:1", "api:2"), unreachable(), None);
     assert_eq!(template(&plan)["ContainerSpec"]["Image"], "api:2");
-    assert!(warns!(plan, Risk::ImageUnresolved { error: RegistryError::Unreachable(_), .. }));
+    assert!(warns!(plan, ImageUnresolved, unreachable().unwrap_err()));
     assert_eq!(plan.steps[0].command, "docker service update --no-resolve-image --image api:2 web");
 }
 
@@ -161,9 +161,8 @@ fn login_is_not_stored_unasked_and_its_lack_is_a_loss_only_in_another_registry()
         let plan = Plan::new(ClusterNo(0), &[document("a.test/api:1")], &change, &store);
         assert_ne!(plan.steps[0].credentials(), Some(LOGIN), "{image}");
 
-        let mut risks = plan.warnings.iter().map(|warning| &warning.risk);
-        let found = risks.find(|risk| matches!(risk, Risk::LoginNotStored { .. }));
-        assert_eq!(found.map(Risk::severity), expected, "{image}");
+        let found = expected!(LoginNotStored).find(&plan.warnings);
+        assert_eq!(found.map(|warning| warning.severity), expected, "{image}");
         let is_loss = !plan.outline(&store).losses.is_empty();
         assert_eq!(is_loss, expected == Some(Severity::Danger), "{image}");
     }
@@ -181,7 +180,7 @@ fn same_tag_is_an_update_only_if_its_digest_has_changed() {
 #[test]
 fn plan_warns_about_a_platform_that_no_node_has() {
     let plan = update(("api:1", "api:2"), manifest('a', &["s390x"]), None);
-    assert!(warns!(plan, Risk::Unschedulable(_)), "{:?}", plan.warnings);
+    assert!(warns!(plan, Unschedulable), "{:?}", plan.warnings);
 }
 
 #[test]
@@ -190,7 +189,7 @@ fn plan_warns_when_the_resolved_tag_crashed_before() {
     swarm = swarm.task(1, TaskState::Failed, "task: non-zero exit (1)", 60);
     let change = Change::Image("shop/api:1.8".into());
     let plan = resolve("shop/api:1.7", &change, manifest('a', &[]), None, &swarm);
-    assert!(warns!(plan, Risk::ImageFailedBefore { .. }), "{:?}", plan.warnings);
+    assert!(warns!(plan, ImageFailedBefore), "{:?}", plan.warnings);
 }
 
 #[test]

@@ -5,8 +5,8 @@ use skep::{
     action::{
         follow::{ActionTracker, Phase},
         plan::{
-            Blocker, Change, ConfirmMode, Document, Plan, RecordedWrite, Recording, Risk,
-            StackPlan, StackWarning, WriteTarget,
+            Blocker, Change, ConfirmMode, Document, Plan, RecordedWrite, Recording, StackPlan,
+            WriteTarget,
         },
         spec::StackObject,
     },
@@ -15,7 +15,7 @@ use skep::{
 
 use crate::{
     cluster_fixture::{Cluster, NOW, cluster},
-    planning::plans::warns,
+    expected_warning::{expected, warns},
 };
 
 fn swarm() -> Cluster {
@@ -49,7 +49,7 @@ fn service_removal_requires_its_name_and_finishes_when_it_is_gone() {
         (&*step.task_summary, &*step.command),
         ("2 running tasks stop", "docker service rm web")
     );
-    assert!(warns!(plan, Risk::UndoEndsWithSession), "{:?}", plan.warnings);
+    assert!(warns!(plan, UndoEndsWithSession), "{:?}", plan.warnings);
 
     let mut follow = ActionTracker::new(step, NOW);
     follow.mark_applied(1);
@@ -137,11 +137,8 @@ fn recreated_service_uses_current_secrets_and_configs() {
         (&secrets[0]["SecretID"], &secrets[1]["SecretID"]),
         (&"id-of-key".into(), &"id-of-spare".into())
     );
-    let renewed = StackWarning::ReferencesRenewed {
-        service: "rc".into(),
-        objects: vec!["secret key".into()],
-    };
-    assert!(plan.warnings.contains(&renewed), "{:?}", plan.warnings);
+    let renewed = expected!(ReferencesRenewed, "rc uses the current secret key, because");
+    assert!(renewed.is_in(&plan.warnings), "{:?}", plan.warnings);
     // No secret has this name.
     let mut lost = spec;
     lost["TaskTemplate"]["ContainerSpec"]["Secrets"][0]["SecretName"] = "nothing".into();
@@ -158,10 +155,6 @@ fn removal_warns_about_previous_specs_and_unreadable_services() {
         json!({ "ID": "id-of-spare", "Version": { "Index": 1 }, "Spec": { "Name": "spare" } });
     let document = Document::from_object(StackObject::Secret, &raw).unwrap();
     let plan = Plan::new(ClusterNo(0), &[document], &Change::Remove, &store);
-    assert!(warns!(plan, Risk::RollbackNeedsObject { kind: "secret" }), "{:?}", plan.warnings);
-    assert!(
-        warns!(plan, Risk::IncompleteData { lists } if lists == "services"),
-        "{:?}",
-        plan.warnings
-    );
+    assert!(warns!(plan, RollbackNeedsObject, "secret"), "{:?}", plan.warnings);
+    assert!(warns!(plan, IncompleteData, "all services."), "{:?}", plan.warnings);
 }

@@ -5,13 +5,14 @@ use std::{sync::Arc, time::Duration};
 
 use serde_json::{Value, json};
 use skep::{
-    action::plan::{Change, ConfirmMode, Document, OnFailure, Plan, Risk, ScaleTo},
+    action::plan::{Change, ConfirmMode, Document, Plan, ScaleTo, Warning, WarningId},
     cluster::{Mode, RestartCondition, RestartPolicy, TaskState, UpdateState, grant::ClusterNo},
 };
 
 use crate::{
     cluster_fixture::{Cluster, ago, cluster},
-    planning::plans::{risks, warns},
+    expected_warning::{expected, warns},
+    planning::plans::risks,
 };
 
 fn document(mode: Value) -> Document {
@@ -32,7 +33,11 @@ fn plan(c: &Cluster, document: &Document, change: &Change) -> Plan {
 }
 
 /// Returns the plan's task summary, its warnings, and whether it requires typing the name.
-fn describe_plan(c: &Cluster, document: &Document, change: &Change) -> (String, Vec<Risk>, bool) {
+fn describe_plan(
+    c: &Cluster,
+    document: &Document,
+    change: &Change,
+) -> (String, Vec<Warning>, bool) {
     let plan = plan(c, document, change);
     let typed = matches!(plan.confirm, ConfirmMode::Type(_));
     (plan.steps[0].task_summary.clone(), risks(&plan), typed)
@@ -59,7 +64,7 @@ fn completed_one_shot_reruns_only_if_its_template_changes() {
         for change in [Change::Force, Change::Image("shop/api:1.9".into())] {
             let (text, warnings, _) = describe_plan(&c, &replicated(1), &change);
             assert_eq!(text, "no running task is replaced; 1 task starts");
-            assert!(warnings.contains(&Risk::OneShotRerun { tasks: 1 }), "{warnings:?}");
+            assert!(expected!(OneShotRerun, "1 task").is_in(&warnings), "{warnings:?}");
         }
         let (text, warnings, _) = describe_plan(&c, &replicated(1), &add_label(&replicated(1)));
         assert_eq!((text.as_str(), warnings), ("no tasks are affected", vec![]));
@@ -79,7 +84,7 @@ fn template_change_runs_a_waiting_periodic_task_immediately() {
     let (text, warnings, _) =
         describe_plan(&c, &replicated(1), &Change::Image("shop/api:1.9".into()));
     assert_eq!(text, "no running task is replaced; 1 task starts");
-    assert!(warnings.contains(&Risk::ScheduledRunStartsEarly { tasks: 1 }), "{warnings:?}");
+    assert!(expected!(ScheduledRunStartsEarly, "1 task").is_in(&warnings), "{warnings:?}");
 }
 
 #[test]
@@ -106,7 +111,7 @@ fn any_change_to_a_job_reruns_all_of_its_tasks() {
     for (change, runs) in [(add_label(&job), 3), (scale(5), 5), (scale(2), 2), (Change::Force, 3)] {
         let (text, warnings, _) = describe_plan(&c, &job, &change);
         assert_eq!(text, format!("the job runs again: {runs} tasks start"), "{change:?}");
-        assert!(warnings.contains(&Risk::JobRerun { completed: 3 }), "{warnings:?}");
+        assert!(expected!(JobRerun, "3 completed tasks").is_in(&warnings), "{warnings:?}");
     }
 }
 
@@ -127,18 +132,18 @@ fn any_write_resumes_a_paused_update() {
         let c = c.clone().update(state, "update paused due to failure");
         for change in [add_label(&replicated(4)), Change::Scale(ScaleTo::Exactly(5))] {
             let (text, warnings, typed) = describe_plan(&c, &replicated(4), &change);
-            let expected = Risk::ResumesPausedUpdate { tasks: 2 };
-            assert_eq!(warnings.contains(&expected), is_paused, "{warnings:?}");
+            let expected = expected!(ResumesPausedUpdate, "2 tasks");
+            assert_eq!(expected.is_in(&warnings), is_paused, "{warnings:?}");
             assert_eq!(text.starts_with("2 running tasks are replaced"), is_paused, "{text}");
             assert_eq!(typed, is_paused);
         }
         for change in [Change::Stop, Change::Scale(ScaleTo::Exactly(0))] {
             let (_, warnings, _) = describe_plan(&c, &replicated(4), &change);
-            let resumes = |risk: &Risk| matches!(risk, Risk::ResumesPausedUpdate { .. });
+            let resumes = |risk: &Warning| risk.id == WarningId::ResumesPausedUpdate;
             assert!(!warnings.iter().any(resumes), "no task is left to replace: {warnings:?}");
         }
         let (_, warnings, typed) = describe_plan(&c, &replicated(4), &Change::Image("a:3".into()));
-        let expected = warnings.iter().any(|risk| matches!(risk, Risk::ResumesPausedUpdate { .. }));
+        let expected = warnings.iter().any(|risk| risk.id == WarningId::ResumesPausedUpdate);
         assert!(!expected && !typed, "a new image replaces every task: {warnings:?}");
     }
 }
@@ -161,7 +166,7 @@ fn early_exit_warning_appears_only_if_it_would_trigger_a_rollback() {
         let mut document = replicated(1);
         document.spec["UpdateConfig"] = policy;
         let plan = plan(&c, &document, &Change::Force);
-        warns!(plan, Risk::EarlyExitFailsUpdate { on_failure: OnFailure::RollBack, .. })
+        warns!(plan, EarlyExitFailsUpdate, "rolls back")
     };
     assert!(warns(json!({ "FailureAction": "rollback" })));
     assert!(warns(json!({ "FailureAction": "rollback", "MaxFailureRatio": 0.5 })));
@@ -180,5 +185,5 @@ fn resumed_update_does_not_count_tasks_that_are_already_stopping() {
     c.last().template = 2;
     let c = c.update(UpdateState::Paused, "update paused due to failure");
     let (_, warnings, _) = describe_plan(&c, &replicated(2), &add_label(&replicated(2)));
-    assert!(warnings.contains(&Risk::ResumesPausedUpdate { tasks: 1 }), "{warnings:?}");
+    assert!(expected!(ResumesPausedUpdate, "1 task").is_in(&warnings), "{warnings:?}");
 }

@@ -6,13 +6,16 @@ use skep::{
         follow::{ActionTracker, Phase},
         plan::{
             Change, Document, Draft, FORM_SECTIONS, FormRow, InputError, Plan, ReadBack, Refusal,
-            Risk, Target,
+            Target,
         },
     },
     cluster::{Store, grant::ClusterNo, spec::ParseElementError},
 };
 
-use crate::cluster_fixture::{Cluster, NOW, cluster};
+use crate::{
+    cluster_fixture::{Cluster, NOW, cluster},
+    expected_warning::warns,
+};
 
 fn swarm() -> Cluster {
     let nodes = cluster().manager("m1").node("n2").node("n3");
@@ -308,8 +311,7 @@ fn copy_leaves_out_ports_aliases_and_the_stack() {
 fn new_service_that_can_write_to_a_used_volume_gets_a_warning() {
     // The fixture's services mount the volume `data`.
     let plan = plan(&Draft::copy_of(&document(spec()), &store()), &store());
-    let shared = Risk::VolumeShared { volume: "data".into(), service: "api".into() };
-    assert!(plan.warnings.iter().any(|warning| warning.risk == shared), "{:?}", plan.warnings);
+    assert!(warns!(plan, VolumeShared, "data of api", "volume data"), "{:?}", plan.warnings);
 }
 
 fn new_service(name: &str, port: &str) -> Plan {

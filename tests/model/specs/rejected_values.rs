@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 use skep::{
     action::{
-        plan::{Blocker, Change, Plan, Refusal, Risk, ScaleTo, StackPlan, StackWarning},
+        plan::{Blocker, Change, Plan, Refusal, ScaleTo, StackPlan, WarningId},
         spec::Rejection,
     },
     cluster::{Delta, Store, grant::ClusterNo},
@@ -128,12 +128,10 @@ fn value_that_some_nodes_reject_is_a_warning_that_names_them() {
     assert_eq!(plan.blockers, []);
 
     let warnings = plan.changes.iter().flat_map(|change| &change.warnings);
-    let nodes = warnings.filter_map(|warning| match warning {
-        StackWarning::Service(warning) => match &warning.risk {
-            Risk::ValueRejected { nodes, .. } => Some(nodes.join(" ")),
-            _ => None,
-        },
-        _ => None,
+    let rejections = warnings.filter(|warning| warning.id == WarningId::ValueRejected);
+    let nodes = rejections.map(|warning| {
+        let (_, rest) = warning.text.split_once("can't start on ").unwrap();
+        rest.split_once(", because").unwrap().0.replace(',', "")
     });
     assert_eq!(Vec::from_iter(nodes), ["n2"]);
 }

@@ -3,9 +3,7 @@
 use serde_json::{Value, json};
 use skep::{
     action::{
-        plan::{
-            Blocker, Change, Document, Plan, Risk, StackPlan, StackWarning, Warning, WriteTarget,
-        },
+        plan::{Blocker, Change, Document, Plan, StackPlan, WarningId, WriteTarget},
         spec::{Rejection, StackObject, TemplateError},
     },
     cluster::{Delta, grant::ClusterNo},
@@ -14,6 +12,7 @@ use skep::{
 use crate::{
     cluster_fixture::{NOW, ago, unfinished},
     compose::stacks::{plan, recording, sent_spec, stored, swarm, write},
+    expected_warning::{assert_warnings, expected},
 };
 
 fn with(mut spec: Value, field: &str, value: Value) -> Value {
@@ -147,13 +146,12 @@ fn dropped_and_normalized_fields_leave_the_next_plan_empty() {
     body["EndpointSpec"]["Ports"][0]["Protocol"] = "TCP".into();
     let plan = plan(&recording(body, current));
     assert!(!plan.has_changes());
-    let adjusted = plan.changes[0].warnings.iter().filter_map(|warning| match warning {
-        StackWarning::Service(Warning { risk: Risk::FieldAdjusted(adjustment), .. }) => {
-            Some(adjustment.field())
-        }
-        _ => None,
-    });
-    assert_eq!(adjusted.collect::<Vec<_>>(), ["Consistency", "Protocol"]);
+    let mut adjusted = plan.changes[0].warnings.clone();
+    adjusted.retain(|warning| warning.id == WarningId::FieldAdjusted);
+    assert_warnings(
+        &adjusted,
+        [expected!(FieldAdjusted, "Consistency"), expected!(FieldAdjusted, "Protocol")],
+    );
 }
 
 #[test]
@@ -186,14 +184,9 @@ fn volume_options_that_a_rollback_changes_are_shown_without_secrets() {
         recording(mounted(sent_spec(), "/new", "hunter3"), mounted(stored(), "/old", "hunter2"));
     rollback.is_rollback = true;
     let plan = plan(&rollback);
-    let change = plan.changes[0].warnings.iter().find_map(|warning| match warning {
-        StackWarning::Service(Warning { risk: Risk::VolumeOptionsIgnored(change), .. }) => {
-            Some(change)
-        }
-        _ => None,
-    });
-    let device = &change.unwrap().options[0];
-    assert_eq!((device.old.as_deref(), device.new.as_deref()), (Some("/old"), Some("/new")));
+    let change = expected!(VolumeOptionsIgnored, "(device /old → /new")
+        .find(&plan.changes[0].warnings)
+        .unwrap();
     assert!(!format!("{change:?}").contains("hunter"));
 }
 
@@ -203,6 +196,6 @@ fn own_aborted_deploy_does_not_outdate_the_next_plan() {
     let mut recorded_later = deploy.clone();
     recorded_later.drift = Some(unfinished(ago(1)));
     let later = plan(&recorded_later);
-    assert!(later.warnings.iter().any(|w| matches!(w, StackWarning::UnfinishedDeploy(_))));
+    assert!(later.warnings.iter().any(|w| w.id == WarningId::UnfinishedDeploy));
     assert!(!plan(&deploy).is_outdated_by(&later));
 }

@@ -17,7 +17,7 @@ use super::{
     writer::to_compose_yaml,
 };
 use crate::{
-    plan::{Blocker, Dependency, Recording, StackWarning, name_of},
+    plan::{Blocker, Dependency, Recording, Warning, WarningId, dropped_key_warning, name_of},
     spec::StackObject,
 };
 
@@ -92,7 +92,7 @@ pub struct Conversion {
     /// The files that `text` expects in the directory [`ATTACHMENT_DIR_VARIABLE`], by name.
     pub attachments: BTreeMap<String, Attachment>,
     pub blockers: Vec<Blocker>,
-    pub warnings: Vec<StackWarning>,
+    pub warnings: Vec<Warning>,
     /// The dependencies of each service. Services have their full names.
     pub dependencies: BTreeMap<String, Vec<Dependency>>,
     /// The fields to add to the spec of each service.
@@ -133,10 +133,9 @@ impl Conversion {
         converter.drop_unconverted("the project", "", &project);
 
         let Converter { mut result, dropped, .. } = converter;
-        let dropped = dropped.into_iter();
-        result
-            .warnings
-            .extend(dropped.map(|(key, objects)| StackWarning::DroppedKey { key, objects }));
+        for (key, objects) in dropped {
+            result.warnings.push(dropped_key_warning(&key, &objects));
+        }
         // The writer escapes every `$`, so the only reference to a variable is added afterward.
         result.text = to_compose_yaml(&document, &|_| None).replace(
             &format!("file: {ATTACHMENT_DIR_VARIABLE}/"),
@@ -166,7 +165,8 @@ impl Converter<'_> {
         // `bridge` is Compose's single-host driver. Drop it, so that Swarm defaults to `overlay`.
         if section == "networks" && object["driver"] == "bridge" {
             take(&mut object, "driver");
-            self.result.warnings.push(StackWarning::BridgeBecomesOverlay { network: key.into() });
+            let text = format!("Network {key} uses the overlay driver instead of bridge.");
+            self.result.warnings.push(Warning::note(WarningId::BridgeBecomesOverlay, text));
         }
         for path in ["name", "external", "labels"].iter().chain(keys) {
             put_nonempty(&mut output, path, take(&mut object, path));

@@ -6,7 +6,7 @@ use skep_cluster::spec::{Unit, plain_text};
 use super::{Converter, Unsupported, file_mode, take_nonempty_text, take_texts};
 use crate::{
     compose::{put, put_nonempty, take, take_list, take_map, take_text},
-    plan::{Blocker, Condition, Dependency, StackWarning},
+    plan::{Blocker, Condition, Dependency, Warning, WarningId},
 };
 
 /// The keys that have the same meaning and notation in the stack format.
@@ -255,13 +255,23 @@ impl ServiceConverter<'_, '_> {
             return;
         }
         if self.output["deploy"]["restart_policy"]["condition"] == "any" {
-            let warning = StackWarning::NeverCompletes { service: self.name.clone() };
+            let text = format!(
+                "{} runs again and again, because it restarts after it has completed. Set its \
+                 restart to \"no\" or on-failure.",
+                self.name
+            );
+            let warning = Warning::danger(WarningId::NeverCompletes, text).about(&self.name);
             self.converter.result.warnings.push(warning);
         }
         // Swarm counts any early exit as a failed update. It would pause, or rerun the old version.
         let path = "deploy.update_config.failure_action";
         if take_nonempty_text(&mut self.output, path).is_some_and(|action| action != "continue") {
-            let warning = StackWarning::FailureActionReplaced { service: self.name.clone() };
+            let text = format!(
+                "{} gets the failure action continue, because Swarm counts its exit as a failed \
+                 update.",
+                self.name
+            );
+            let warning = Warning::note(WarningId::FailureActionReplaced, text);
             self.converter.result.warnings.push(warning);
         }
         put(&mut self.output, path, "continue");

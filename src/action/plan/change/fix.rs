@@ -5,37 +5,14 @@ use serde_json::Value;
 use super::{Change, Plan};
 use crate::plan::{
     object::{DocumentError, RolloutRole, constraints::add_constraint, document::set_field},
-    risk::{Advice, OverlapCause, Risk},
+    risk::{Fix, Warning},
 };
 
-/// A kind of edit that removes the cause of a warning.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fix {
-    /// Adds a constraint that keeps the service on the node with its data or its image.
-    Pin,
-    /// Changes the update order to stop-first.
-    StopFirst,
-    /// Names the earlier build by its image ID.
-    EarlierBuild,
-}
-
 impl Fix {
-    /// Returns the value that this fix writes for `risk`, or `None` if it does not help.
-    pub(in crate::plan) fn value_for(self, risk: &Risk) -> Option<&str> {
-        match (self, risk) {
-            (Self::Pin, Risk::VolumeSplit { pin, .. } | Risk::ImageUnavailable { pin, .. }) => {
-                pin.as_deref()
-            }
-            (Self::Pin, _) => match risk.advice().first()? {
-                Advice::Pin(pin) => Some(pin),
-                _ => None,
-            },
-            (Self::StopFirst, Risk::CopiesOverlap { cause: OverlapCause::StartFirst, .. }) => {
-                Some("stop-first")
-            }
-            (Self::EarlierBuild, Risk::TagMoved { earlier_build, .. }) => earlier_build.as_deref(),
-            _ => None,
-        }
+    /// Returns the value that this fix writes for `warning`, or `None` if it does not help.
+    pub(in crate::plan) fn value_for(self, warning: &Warning) -> Option<&str> {
+        let (fix, value) = warning.fix.as_ref()?;
+        (*fix == self).then_some(value)
     }
 
     pub(in crate::plan) fn apply(self, spec: &mut Value, value: &str) -> Result<(), DocumentError> {
@@ -62,7 +39,7 @@ impl Plan {
         if step.target.node().is_some() {
             return None;
         }
-        self.warnings.iter().find_map(|warning| fix.value_for(&warning.risk))
+        self.warnings.iter().find_map(|warning| fix.value_for(warning))
     }
 
     /// Returns a change that writes this plan's spec with `fix` applied.

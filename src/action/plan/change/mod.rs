@@ -14,7 +14,6 @@ pub(super) mod unfinished;
 
 pub use self::{
     canary::CanaryError,
-    fix::Fix,
     history::{RollbackTarget, ServiceHistory},
     operation::{
         Change, LabelError, MaintenanceWrite, NewNetwork, NodeChange, NodeChangeState, ScaleError,

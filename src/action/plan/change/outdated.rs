@@ -11,8 +11,8 @@ use super::{Plan, Step};
 use crate::{
     plan::{
         effects::Prediction,
-        review::churn::{Excused, has_more_than_doubled, warning_keys},
-        risk::WarningKey,
+        review::churn::{Excused, has_more_than_doubled},
+        risk::{Warning, WarningKey},
     },
     spec::StackObject,
 };
@@ -123,7 +123,8 @@ impl Plan {
 
     /// Returns the keys of the warnings in this plan and its predecessors.
     fn warning_keys(&self) -> HashSet<WarningKey> {
-        warning_keys(&self.warnings).chain(self.seen_warnings.iter().cloned()).collect()
+        let keys = self.warnings.iter().flat_map(Warning::keys);
+        keys.chain(self.seen_warnings.iter().cloned()).collect()
     }
 
     fn total_impact(&self, excused: &Excused<'_>) -> TaskImpact {

@@ -8,24 +8,27 @@ use crate::{
         effects::Uptime,
         object::{RolloutRole, document::runs_no_tasks},
         review::{
-            ChangeKind, OutlineLine, PlanOutline, RowChange, ServiceRow, Suggestion, Verdict,
+            ChangeKind, OutlineLine, PlanOutline, RowChange, ServiceRow, Verdict,
             outline::{object_names, sort_rows},
         },
-        risk::{Loss, Risk, Warning, notices},
+        risk::{Loss, Suggestion, Warning, notices},
     },
     spec::StackObject,
 };
 
 impl Plan {
     pub fn outline(&self, store: &Store) -> PlanOutline {
-        let risks = || self.warnings.iter().map(|warning| &warning.risk);
         let services = self.service_rows(store);
         let mut outline = PlanOutline {
-            verdict: Verdict::new(&services, risks(), store),
-            warnings: notices(self.warnings.iter().cloned()),
+            verdict: Verdict::new(&services, &self.warnings, store),
+            warnings: notices(&self.warnings),
             losses: self.losses(),
-            losses_if_detached: risks().filter_map(Risk::loss_if_detached).collect(),
-            suggestion: Suggestion::find(risks()),
+            losses_if_detached: self
+                .warnings
+                .iter()
+                .filter_map(|w| w.loss_if_detached.clone())
+                .collect(),
+            suggestion: Suggestion::find(&self.warnings),
             not_checked: self.query.describe_gaps(store),
             commands: self.steps.iter().map(|step| step.command.clone()).collect(),
             confirm: self.can_be_applied().then(|| self.confirm.clone()),
@@ -37,7 +40,7 @@ impl Plan {
         }
         match (self.steps.as_slice(), services.as_slice()) {
             ([step], [row]) if step.is_for_service() => outline.changes = row.lines(),
-            _ => outline.set_table(services, &Vec::from_iter(risks()), store),
+            _ => outline.set_table(services, &Vec::from_iter(&self.warnings), store),
         }
         for skipped in &self.skipped {
             if self.is_empty() || self.blockers().any(|blocker| blocker == skipped) {
@@ -79,21 +82,21 @@ impl Plan {
 
     fn losses(&self) -> Vec<Loss> {
         let side_effects = self.warnings.iter().filter(|warning| !self.is_requested(warning));
-        side_effects.filter_map(|warning| warning.risk.loss(self.notation)).collect()
+        side_effects.filter_map(|warning| warning.loss(self.notation)).collect()
     }
 
     /// Returns true if `warning` only describes what the user has asked for.
     fn is_requested(&self, warning: &Warning) -> bool {
         let mut services = self.steps.iter().filter(|step| step.is_for_service());
-        let Some(step) = services.find(|step| Some(&step.name) == warning.risk.service()) else {
+        let Some(step) = services.find(|step| Some(&step.name) == warning.service.as_ref()) else {
             return false;
         };
 
         let is_rollback = step.change.profile().rollout == RolloutRole::EarlierSpec;
-        runs_no_tasks(&step.after) && warning.risk.follows_from_stopping()
-            || is_rollback && warning.risk.is_about_data()
+        runs_no_tasks(&step.after) && warning.follows_from_stopping()
+            || is_rollback && warning.is_about_data()
             || matches!(step.change, Change::StartUnpinned)
-            || warning.risk.follows_from_unmounting(&self.requested_unmounts)
+            || warning.follows_from_unmounting(&self.requested_unmounts)
     }
 
     /// Returns a row for each service that the plan writes, evicts or restarts, worst first.
@@ -119,9 +122,9 @@ impl Plan {
 
         let only = self.steps.first().filter(|_| self.steps.len() == 1).map(|step| &step.name);
         for warning in &self.warnings {
-            let name = warning.risk.service().or(warning.object.as_ref()).or(only);
+            let name = warning.service.as_ref().or(warning.object.as_ref()).or(only);
             let row = rows.iter_mut().find(|row| Some(&row.name) == name);
-            row.into_iter().for_each(|row| row.add_risk(&warning.risk));
+            row.into_iter().for_each(|row| row.add_warning(warning));
         }
         sort_rows(&mut rows);
         rows

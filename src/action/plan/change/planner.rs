@@ -23,7 +23,7 @@ use crate::{
             target::TargetNames,
         },
         review::{ApprovalError, Approved, ConfirmMode, Confirmation, churn::Churn},
-        risk::{Notation, Risk, Severity, Warning, WarningKey},
+        risk::{Notation, Severity, Warning, WarningId, WarningKey},
     },
     spec::{Adjustment, PrivateValues, StackObject, VolumeChange, diff, image::image_of},
 };
@@ -140,7 +140,7 @@ impl Plan {
         {
             change.simulate(documents, simulated);
         }
-        let mut quorum_risk = None;
+        let mut quorum_warning = None;
         for document in documents {
             let store = simulated.as_ref().map_or(store, |(_, simulated)| simulated);
             let names = TargetNames::new(document, store);
@@ -159,24 +159,27 @@ impl Plan {
             }
             plan.record_task_impact(&names.display, &prediction, store);
             let object = is_batch.then(|| names.display.clone());
-            let stops_first = prediction.risks.iter().any(|r| matches!(r, Risk::StopsFirst { .. }));
+            let stops_first = prediction.has(WarningId::StopsFirst);
             let volumes = VolumeChange::find(&after, &[&document.spec]);
-            let risks = (prediction.risks.into_iter())
-                .chain(adjustments.into_iter().map(Risk::FieldAdjusted))
-                .chain(volumes.into_iter().map(Risk::VolumeOptionsIgnored));
-            for risk in risks {
+            let warnings = (prediction.warnings.into_iter())
+                .chain(adjustments.iter().map(Warning::from))
+                .chain(volumes.iter().map(Warning::from));
+            for warning in warnings {
                 // An impact that several objects share is reported once, for the whole plan.
-                let is_impact = matches!(risk, Risk::Evicted { .. } | Risk::DownUntilStarted);
-                match plan.warnings.iter_mut().find(|other| is_impact && other.risk == risk) {
+                let is_impact =
+                    matches!(warning.id, WarningId::Evicted | WarningId::DownUntilStarted);
+                let is_shared =
+                    |other: &&mut Warning| is_impact && other.has_same_cause_as(&warning);
+                match plan.warnings.iter_mut().find(is_shared) {
                     Some(other) => other.object = None,
-                    None => plan.warnings.push(Warning { object: object.clone(), risk }),
+                    None => plan.warnings.push(Warning { object: object.clone(), ..warning }),
                 }
             }
             for (service, image) in prediction.replaced {
                 plan.replaced.entry(service).or_default().push(image);
             }
             plan.query.merge(prediction.query);
-            quorum_risk = prediction.quorum_risk;
+            quorum_warning = prediction.quorum_warning;
             plan.remaining_managers = prediction.remaining_managers.or(plan.remaining_managers);
             plan.effects.push((prediction.uptime, prediction.restarts.max(prediction.stops)));
             plan.documents.push(document.clone());
@@ -202,7 +205,7 @@ impl Plan {
             }
         }
         plan.churn = Churn::observe(plan.task_impacts.keys().map(String::as_str), store);
-        plan.warnings.extend(quorum_risk.map(Warning::from));
+        plan.warnings.extend(quorum_warning);
         let services =
             plan.steps.iter().filter(|step| step.target.kind() == StackObject::Service.as_str());
         let keeping_tasks = services
@@ -213,16 +216,17 @@ impl Plan {
         let services: Vec<_> = services.map(|step| (step.name.as_str(), &step.after)).collect();
         let splits = split_risks(&services, store);
         let wiring = WiringChange { services, keeping_tasks, ..Default::default() };
-        for risk in wiring.risks(store, &mut plan.query).into_iter().chain(splits) {
-            plan.warn(risk);
+        for warning in wiring.warnings(store, &mut plan.query).into_iter().chain(splits) {
+            plan.warn(warning);
         }
         if let Some(resolved) = change.resolved_image() {
             plan.warn_about_registry(resolved, store);
         }
         if let Some(lists) = store.unavailable().essential_names() {
-            plan.warnings.insert(0, Risk::IncompleteData { lists }.into());
+            let text = format!("This plan may be incomplete because skep can't read all {lists}.");
+            plan.warnings.insert(0, Warning::caution(WarningId::IncompleteData, text));
         }
-        plan.warnings.shared_sort_by_key(|warning| Reverse(warning.severity()));
+        plan.warnings.shared_sort_by_key(|warning| Reverse(warning.severity));
         let verb = change.verb();
         plan.title = match (plan.steps.as_slice(), documents) {
             ([], [document]) => format!("{verb} {}", document.name),
@@ -250,16 +254,16 @@ impl Plan {
         self.cluster
     }
 
-    /// Adds a risk that can't be derived from the cluster's state.
-    pub fn warn(&mut self, risk: Risk) {
-        if risk.severity() == Severity::Danger {
+    /// Adds a warning that can't be derived from the cluster's state.
+    pub fn warn(&mut self, warning: Warning) {
+        if warning.severity == Severity::Danger {
             self.confirm = ConfirmMode::Type(self.confirm_name());
         }
-        self.warnings.push(risk.into());
-        self.warnings.shared_sort_by_key(|warning| Reverse(warning.severity()));
+        self.warnings.push(warning);
+        self.warnings.shared_sort_by_key(|warning| Reverse(warning.severity));
     }
 
-    /// Adds the risks that follow from the registry's response for the plan's image.
+    /// Adds the warnings that follow from the registry's response for the plan's image.
     fn warn_about_registry(&mut self, resolved: &ResolvedImage, store: &Store) {
         let Some(step) = self.steps.first() else { return };
         let image = image_of(&step.after).unwrap_or_default();
@@ -267,16 +271,16 @@ impl Plan {
         let is_on_all_nodes =
             !self.query.nodes.is_empty() && self.query.nodes.iter().all(has_image);
 
-        let risks = resolved.risks(&step.before, is_on_all_nodes);
-        if risks.iter().any(|risk| risk.severity() == Severity::Danger) {
+        let warnings = resolved.warnings(&step.before, is_on_all_nodes);
+        if warnings.iter().any(|warning| warning.severity == Severity::Danger) {
             self.confirm = ConfirmMode::Type(self.confirm_name());
         }
-        self.warnings.splice(0..0, risks.into_iter().map(Warning::from));
+        self.warnings.splice(0..0, warnings);
     }
 
     /// Returns true if the nodes may need the user's login, which the plan doesn't store.
     pub fn may_need_login(&self) -> bool {
-        self.warnings.iter().any(|warning| matches!(warning.risk, Risk::LoginNotStored { .. }))
+        self.warnings.iter().any(|warning| warning.id == WarningId::LoginNotStored)
     }
 
     /// Returns the phrase that precedes an object's name in a title, such as `update image of`.
@@ -346,5 +350,17 @@ impl Plan {
             return Err(ApprovalError::NotApplicable);
         }
         Ok(Approved::new(self))
+    }
+}
+
+impl From<&Adjustment> for Warning {
+    fn from(adjustment: &Adjustment) -> Self {
+        Self::note(WarningId::FieldAdjusted, adjustment.to_string())
+    }
+}
+
+impl From<&VolumeChange> for Warning {
+    fn from(change: &VolumeChange) -> Self {
+        Self::caution(WarningId::VolumeOptionsIgnored, change.to_string())
     }
 }

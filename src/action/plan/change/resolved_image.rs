@@ -5,8 +5,8 @@ use skep_cluster::{Manifest, Platform, RegistryError};
 
 use crate::{
     plan::{
-        object::{Credentials, Refusal, document::set_field},
-        risk::{OwnLogin, Risk},
+        object::{Credentials, Refusal, command::quote_arg, document::set_field},
+        risk::{Consequence, Warning, WarningId},
     },
     spec::image::{drops_only_digest, image_of, is_same_repository, registry_name, with_digest},
 };
@@ -132,37 +132,56 @@ impl ResolvedImage {
         }
     }
 
-    /// Returns the risks for a service with the spec `before`. `is_on_all_nodes` is true if every
+    /// Returns the warnings for a service with the spec `before`. `is_on_all_nodes` is true if every
     /// node that may get a task is known to have the image.
-    pub(in crate::plan) fn risks(&self, before: &Value, is_on_all_nodes: bool) -> Vec<Risk> {
-        let registry = || registry_name(&self.image).to_owned();
-        let mut risks = Vec::new();
+    pub(in crate::plan) fn warnings(&self, before: &Value, is_on_all_nodes: bool) -> Vec<Warning> {
+        let image = &self.image;
+        let registry = registry_name(image);
+        let mut warnings = Vec::new();
         if let Some(Err(error)) = &self.manifest {
-            let is_pinned = self.image.contains('@');
-            let error = error.clone();
-            risks.push(Risk::ImageUnresolved { registry: registry(), error, is_pinned });
+            let consequence = if image.contains('@') { "unverified" } else { "unpinned" };
+            let mut text = format!("The image from {registry} stays {consequence}: {error}.");
+            if matches!(error, RegistryError::LoginRequired | RegistryError::LoginRejected) {
+                text += &format!(" Run `docker login {}`.", quote_arg(registry));
+            }
+            warnings.push(Warning::caution(WarningId::ImageUnresolved, text));
         }
         if let Err(reason) = &self.login {
-            risks.push(Risk::LoginUnreadable { registry: registry(), reason: reason.clone() });
+            let text = format!("Your login for {registry} is not sent: {reason}");
+            warnings.push(Warning::caution(WarningId::LoginUnreadable, text));
         }
         if self.login_to_store().is_some() {
-            risks.push(Risk::LoginStored { registry: registry() });
+            let text =
+                format!("The service stores your login for {registry}, so that nodes can pull.");
+            warnings.push(Warning::note(WarningId::LoginStored, text));
         } else if self.needs_login && !is_on_all_nodes {
-            let own_login = self.own_login(before);
-            risks.push(Risk::LoginNotStored { image: self.image.clone(), own_login });
+            warnings.push(self.missing_login_warning(before));
         }
-        risks
+        warnings
     }
 
-    /// Judges whether a service with the spec `before` can pull this image with its own login.
-    fn own_login(&self, before: &Value) -> OwnLogin {
-        let Some(current) = image_of(before) else { return OwnLogin::Missing };
-        if is_same_repository(current, &self.image) {
-            OwnLogin::Likely
-        } else if registry_name(current) == registry_name(&self.image) {
-            OwnLogin::Possible
+    /// Judges whether a service with the spec `before` can pull this image with a login of its own.
+    /// The engine never reveals whether it has one.
+    fn missing_login_warning(&self, before: &Value) -> Warning {
+        let image = &self.image;
+        let id = WarningId::LoginNotStored;
+        let current = image_of(before).filter(|old| registry_name(old) == registry_name(image));
+        let Some(current) = current else {
+            let text = format!(
+                "The nodes can't pull {image}, because it needs a login and the service has none. \
+                 Store yours with --with-registry-auth."
+            );
+            return Warning::danger(id, text).causing(Consequence::FailingTasks).counting_as_loss();
+        };
+
+        let text = format!(
+            "The nodes can't pull {image} unless the service has a login for it. To store yours, \
+             use --with-registry-auth."
+        );
+        if is_same_repository(current, image) {
+            Warning::note(id, text)
         } else {
-            OwnLogin::Missing
+            Warning::caution(id, text)
         }
     }
 }

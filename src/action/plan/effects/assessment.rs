@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use skep_base::text::name_list;
 use skep_cluster::{
     Node, NodeId, Service, Store, Task,
     hosts::{ImageNeed, NodeQuery, Pull},
@@ -12,28 +13,34 @@ use super::{
     Prediction, Turnover, data, overlap::predict_overlap_of_eviction, running_tasks,
     volumes::pin_constraint,
 };
-use crate::plan::risk::{Risk, Starts};
+use crate::plan::risk::{
+    Consequence, Details, Fix, MissingImage, Severity, Starts, Suggestion, Warning, WarningId,
+    unpin_advice,
+};
 
 impl Turnover<'_> {
-    /// Returns the risks, and the lookups that they depend on.
+    /// Returns the warnings, and the lookups that they depend on.
     pub fn assess(&self, store: &Store) -> Prediction {
         let mut prediction = data::assess(self, store);
-        prediction.risks.extend(self.unknown_label());
-        prediction.risks.extend(self.image(store, &mut prediction.query));
+        prediction.warnings.extend(self.unknown_label());
+        prediction.warnings.extend(self.image(store, &mut prediction.query));
         prediction
     }
 
     /// Returns a warning if tasks stop and the service's overlap label has no meaning.
-    fn unknown_label(&self) -> Option<Risk> {
+    fn unknown_label(&self) -> Option<Warning> {
         if self.stopping.is_empty() {
             return None;
         }
-        let value = self.service.unknown_overlap_value()?.to_owned();
-        Some(Risk::UnknownLabelValue { service: self.service.name.to_string(), value })
+        let value = self.service.unknown_overlap_value()?;
+        let service = &self.service.name;
+        let text =
+            format!("The label skep.overlap={value} of {service} is ignored. Use never or allow.");
+        Some(Warning::caution(WarningId::UnknownLabelValue, text).for_service(service))
     }
 
     /// Returns a warning if a new task may start on a node that can't get the image.
-    fn image(&self, store: &Store, query: &mut NodeQuery) -> Option<Risk> {
+    fn image(&self, store: &Store, query: &mut NodeQuery) -> Option<Warning> {
         let starts = self.starts?;
         if self.service.image.is_empty() {
             return None;
@@ -94,7 +101,7 @@ impl Turnover<'_> {
         starts: Starts,
         candidates: &[&Node],
         store: &Store,
-    ) -> Option<Risk> {
+    ) -> Option<Warning> {
         let service = self.service;
         let facts = store.node_facts();
         let Some(Pull::Impossible(reason)) = facts.pulls.get(&service.image) else { return None };
@@ -126,23 +133,46 @@ impl Turnover<'_> {
         let starts = if is_hopeless { Starts::Nowhere } else { starts };
 
         let can_pin = self.vacated.is_none() && !service.mode.is_global();
-        Some(Risk::ImageUnavailable {
-            service: service.name.to_string(),
+        let pin = match present.as_slice() {
+            [only] if can_pin => Some(pin_constraint(only, store)),
+            _ => None,
+        };
+        let missing = MissingImage {
             image: service.image_tag().to_owned(),
             nodes,
             reason: reason.clone(),
             starts,
             has_digest: service.image.contains('@'),
-            pin: match present.as_slice() {
-                [only] if can_pin => Some(pin_constraint(only, store)),
-                _ => None,
-            },
-        })
+        };
+        Some(missing_image_warning(&service.name, missing).with_fix(Fix::Pin, pin))
     }
 }
 
+fn missing_image_warning(service: &str, missing: MissingImage) -> Warning {
+    let MissingImage { image, nodes, reason, starts, has_digest } = &missing;
+    let consequence = match starts {
+        Starts::Later => format!("{service} can't be started again"),
+        _ => format!("New tasks of {service} fail on {}", name_list(nodes)),
+    };
+    let text = format!(
+        "{consequence}. The image {image} is missing and can't be pulled: {reason}. Use 'skep \
+         image copy'{}.",
+        unpin_advice(service, image, *has_digest)
+    );
+    let severity = if *starts == Starts::Additions { Severity::Caution } else { Severity::Danger };
+    Warning::new(severity, WarningId::ImageUnavailable, text)
+        .for_service(service)
+        .causing(Consequence::FailingTasks)
+        .suggesting(Suggestion::CopyImage(image.clone()))
+        .with_details(Details::MissingImage(missing))
+}
+
 /// Returns the risks of replacing the tasks of `service` on `node` with tasks on other nodes.
-pub fn assess_handover(service: &Service, node: &NodeId, store: &Store) -> (Vec<Risk>, NodeQuery) {
+pub fn assess_handover(
+    service: &Service,
+    node: &NodeId,
+    store: &Store,
+) -> (Vec<Warning>, NodeQuery) {
     let mut stopping = running_tasks(service, store);
     stopping.retain(|task| task.node.as_ref() == Some(node));
     let starts = (!service.mode.is_global()).then_some(Starts::Replacements);
@@ -152,19 +182,19 @@ pub fn assess_handover(service: &Service, node: &NodeId, store: &Store) -> (Vec<
     if starts.is_some() {
         prediction.absorb(predict_overlap_of_eviction(turnover.stopping, service, store));
     }
-    (prediction.risks, prediction.query)
+    (prediction.warnings, prediction.query)
 }
 
 /// Returns the risks of replacing all tasks on `node` with tasks on other nodes.
-pub fn assess_node_loss(node: &NodeId, store: &Store) -> (Vec<Risk>, NodeQuery) {
+pub fn assess_node_loss(node: &NodeId, store: &Store) -> (Vec<Warning>, NodeQuery) {
     let tasks = store.tasks_on(node).filter(|task| task.is_wanted());
     let services: BTreeSet<_> = tasks.map(|task| &task.service).collect();
-    let mut risks = Vec::new();
+    let mut warnings = Vec::new();
     let mut query = NodeQuery::default();
     for service in services.into_iter().filter_map(|id| store.service(id)) {
-        let (service_risks, service_query) = assess_handover(service, node, store);
-        risks.extend(service_risks);
+        let (service_warnings, service_query) = assess_handover(service, node, store);
+        warnings.extend(service_warnings);
         query.merge(service_query);
     }
-    (risks, query)
+    (warnings, query)
 }

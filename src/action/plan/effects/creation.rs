@@ -14,7 +14,10 @@ use super::{
 };
 use crate::plan::{
     object::document::replicas,
-    risk::{Risk, Starts, shortage::shortages},
+    risk::{
+        Starts,
+        shortage::{Shortage, shortages},
+    },
 };
 
 /// Predicts the placement of a service that will be created.
@@ -29,7 +32,7 @@ pub(in crate::plan) fn predict_new_service(
 ) -> Prediction {
     let new = new_service(spec, id);
     let room = placement_capacity(&new, OldTasks::StopFirst, removed, store);
-    let risks = shortages(&room, &new).map(Risk::Unschedulable).collect();
+    let warnings = shortages(&room, &new).map(Shortage::unschedulable).collect();
 
     let summary = match new.mode {
         Mode::Replicated(replicas) => scale_up_summary(0, replicas, room.tasks),
@@ -38,11 +41,11 @@ pub(in crate::plan) fn predict_new_service(
         _ => "a task starts on each eligible node".into(),
     };
     let mut prediction =
-        Prediction { unplaced: unplaced(&room, &new), summary, risks, ..Prediction::default() };
+        Prediction { unplaced: unplaced(&room, &new), summary, warnings, ..Prediction::default() };
 
     let recreated = store.service(&new.id);
     prediction.absorb(predict_second_server(recreated, &new, spec, store));
-    prediction.risks.extend(labels_on_containers(&new.name, spec));
+    prediction.warnings.extend(labels_on_containers(&new.name, spec));
     prediction.absorb(predict_startup(None, &new, spec, store));
 
     let starts = (replicas(spec) != Some(0)).then_some(Starts::Additions);

@@ -3,7 +3,7 @@
 use skep_cluster::{Service, Store, Task, history::current_spec_failure};
 
 use super::{cause::Cause, reruns::count_outdated_in_paused_update};
-use crate::plan::risk::Risk;
+use crate::plan::risk::{Consequence, Warning, WarningId};
 
 /// Returns the task's error, or its state if the engine gave no error.
 pub(super) fn error_of(task: &Task) -> String {
@@ -29,18 +29,21 @@ pub(super) fn new_task_failure_risk(
     service: &Service,
     cause: Cause<'_>,
     store: &Store,
-) -> Option<Risk> {
+) -> Option<Warning> {
     let failed = current_spec_failure(service, store)?;
     if !starts_current_spec(service, cause, store) {
         return None;
     }
 
     let has_recovered = |next: &Task| next.created > failed.created && store.is_running(next);
-    Some(Risk::NewTasksFail {
-        service: service.name.to_string(),
-        error: error_of(failed),
-        is_certain: !store.tasks_of(&service.id).any(has_recovered),
-    })
+    let prediction = if store.tasks_of(&service.id).any(has_recovered) {
+        "will probably fail like a recent one"
+    } else {
+        "will fail like the last one did"
+    };
+    let text = format!("New tasks of {} {prediction}: {}", service.name, error_of(failed));
+    let warning = Warning::caution(WarningId::NewTasksFail, text);
+    Some(warning.for_service(&service.name).causing(Consequence::FailingTasks))
 }
 
 /// Returns true if the change starts tasks from the task template that the service has now.

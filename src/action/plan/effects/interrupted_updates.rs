@@ -6,7 +6,7 @@ use serde_json::Value;
 use skep_cluster::{Node, Service, ServiceId, Store, Task, TaskState};
 
 use super::reruns::monitor_period;
-use crate::plan::risk::{OnFailure, Risk};
+use crate::plan::risk::{Warning, WarningId};
 
 /// A monitor period of at least this length will still be running after the operator
 /// reads the plan.
@@ -20,7 +20,7 @@ pub(in crate::plan) fn interrupted_update_risks(
     node: &Node,
     store: &Store,
     stops: impl Fn(&Task) -> bool,
-) -> Vec<Risk> {
+) -> Vec<Warning> {
     let mut ending: BTreeMap<&ServiceId, Vec<&Task>> = BTreeMap::new();
     for task in store.tasks_on(&node.id).filter(|t| !t.state.is_terminal() && stops(t)) {
         ending.entry(&task.service).or_default().push(task);
@@ -30,7 +30,7 @@ pub(in crate::plan) fn interrupted_update_risks(
 }
 
 /// Predicts what happens to the service's rollout when the tasks in `ending` stop.
-fn outcome(service: &Service, ending: Vec<&Task>, store: &Store) -> Option<Risk> {
+fn outcome(service: &Service, ending: Vec<&Task>, store: &Store) -> Option<Warning> {
     let update = service.update.as_ref().filter(|update| update.is_running())?;
     let is_rollback = update.is_rollback();
     let spec: Value = serde_json::from_str(&service.spec).unwrap_or_default();
@@ -51,15 +51,13 @@ fn outcome(service: &Service, ending: Vec<&Task>, store: &Store) -> Option<Risk>
     }
 
     let is_certain = monitor >= LONG_MONITOR && allowed == 0.0;
-    let on_failure = match policy["FailureAction"].as_str() {
+    let (certain, possible) = match policy["FailureAction"].as_str() {
         Some("continue") => return None,
-        Some("rollback") if !is_rollback => OnFailure::RollBack,
-        _ => OnFailure::Pause,
+        Some("rollback") if !is_rollback => ("rolls back", "may roll back"),
+        _ => ("pauses", "may pause"),
     };
-    Some(Risk::UpdateInterrupted {
-        service: service.name.to_string(),
-        is_rollback,
-        on_failure,
-        is_certain,
-    })
+    let effect = if is_certain { certain } else { possible };
+    let action = if is_rollback { "rollback" } else { "update" };
+    let text = format!("This {effect} the {action} of {} that is in progress.", service.name);
+    Some(Warning::caution(WarningId::UpdateInterrupted, text).for_service(&service.name))
 }

@@ -1,10 +1,10 @@
 //! Compares a lower memory limit with what the running tasks use.
 
-use skep_base::sort::SharedSort;
+use skep_base::{sort::SharedSort, text::format_bytes};
 use skep_cluster::{Service, Store};
 
 use super::{Prediction, SpecUpdate, running_tasks};
-use crate::plan::risk::Risk;
+use crate::plan::risk::{Consequence, Warning, WarningId};
 
 /// The number of tasks whose usage is read. An old engine needs a second for each.
 const MAX_SAMPLED_TASKS: usize = 4;
@@ -31,8 +31,16 @@ pub(super) fn predict_limit(
     }
 
     if usage > limit {
-        let service = service.name.to_string();
-        prediction.risks.push(Risk::MemoryLimitTooLow { service, limit, usage });
+        let text = format!(
+            "New tasks of {} may be killed. The memory limit is {}, and a task uses {} now.",
+            service.name,
+            format_bytes(limit),
+            format_bytes(usage)
+        );
+        let warning = Warning::caution(WarningId::MemoryLimitTooLow, text);
+        prediction
+            .warnings
+            .push(warning.for_service(&service.name).causing(Consequence::FailingTasks));
     }
     prediction
 }

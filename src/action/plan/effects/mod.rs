@@ -32,6 +32,7 @@ mod uptime;
 pub(super) mod volumes;
 mod wiring;
 
+pub(crate) use self::update::describe_paused_nodes;
 pub use self::{
     assessment::{assess_handover, assess_node_loss},
     health_gap::HealthGap,
@@ -43,7 +44,8 @@ pub(super) use self::{
     moved_tag::predict_moved_tag,
     prediction::Prediction,
     scaling::running_tasks,
-    service::{assess_removal, predict_update},
+    service::{assess_removal, predict_update, service_removed},
+    spec_risks::{image_not_running, single_canary_note},
     startup::check_startup,
     turnover::{Placer, RolloutOrder, Turnover},
     update::{SpecUpdate, replaces_tasks},

@@ -11,7 +11,10 @@ use skep_cluster::{
 
 use super::Prediction;
 use crate::{
-    plan::{object::document::set_field, risk::Risk},
+    plan::{
+        object::document::set_field,
+        risk::{Fix, Warning, WarningId, short_digest},
+    },
     spec::image::image_of,
 };
 
@@ -37,15 +40,27 @@ pub(in crate::plan) fn predict_moved_tag(
         let current = facts.nodes.get(task.node.as_ref()?)?.image(image)?;
         Some((facts.image_id_of(task)?, &current.id))
     });
-    let earlier_build = match builds {
-        Some((earlier, current)) if earlier != current => Some(earlier.to_string()),
+    let name = &service.name;
+    let warning = match builds {
+        Some((earlier, current)) if earlier != current => {
+            let text = format!(
+                "{name} does not get its earlier build back, because {image} now names a newer \
+                 one. The earlier build is {}.",
+                short_digest(earlier)
+            );
+            Warning::danger(WarningId::TagMoved, text)
+                .with_fix(Fix::EarlierBuild, Some(earlier.to_string()))
+        }
         // A forced update is how a rebuilt tag is usually deployed.
-        None if is_forced_update(after, before) => None,
+        None if is_forced_update(after, before) => {
+            let text = format!(
+                "This only restarts {name}. If {image} was rebuilt, it still runs the new build."
+            );
+            Warning::caution(WarningId::TagMoved, text)
+        }
         _ => return prediction,
     };
-    let service = service.name.to_string();
-    let image = image.to_owned();
-    prediction.risks.push(Risk::TagMoved { service, image, earlier_build });
+    prediction.warnings.push(warning.for_service(name));
     prediction
 }
 

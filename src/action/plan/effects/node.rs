@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use skep_base::text::pluralize;
+use skep_base::text::{name_list, pluralize};
 use skep_cluster::{
     Mode, Mount, Node, NodeId, Service, Store, Task, TaskState,
     scheduling::{
@@ -12,10 +12,13 @@ use skep_cluster::{
 };
 
 use super::{
-    Prediction, assess_handover, cause::Cause, eviction::merge_impacts, interrupted_update_risks,
-    service::predict, spec_risks::major_version_risk,
+    Prediction, assess_handover, cause::Cause, eviction::impact_warnings, interrupted_update_risks,
+    service::predict, spec_risks::major_version_risk, wiring::affected_warning,
 };
-use crate::plan::{object::constraints::is_pin, risk::Risk};
+use crate::plan::{
+    object::constraints::is_pin,
+    risk::{DataLoss, Suggestion, Warning, WarningId},
+};
 
 const NO_EFFECT: &str = "no tasks are affected";
 
@@ -28,7 +31,7 @@ pub(in crate::plan) fn predict_evictions(
     let leaving = simulate_eviction(store, node, &stops);
     let mut prediction = Prediction { leaving, ..Prediction::default() };
     add_service_risks(&node.id, store, &mut prediction);
-    prediction.risks.extend(interrupted_update_risks(node, store, stops));
+    prediction.warnings.extend(interrupted_update_risks(node, store, stops));
     prediction
 }
 
@@ -43,7 +46,12 @@ pub(in crate::plan) fn predict_constraints(node: &Node, after: &Node, store: &St
     let mut services: Vec<String> = evicted.map(|service| service.name.to_string()).collect();
     services.sort_unstable();
     if !services.is_empty() {
-        prediction.risks.insert(0, Risk::ConstraintsViolated { services });
+        let text = format!(
+            "Tasks of {} stop because the node no longer meets their constraints.",
+            name_list(&services)
+        );
+        let warning = Warning::danger(WarningId::ConstraintsViolated, text);
+        prediction.warnings.insert(0, warning.affecting(services));
     }
 
     let (global, pending) = count_starting_tasks(node, after, store);
@@ -91,12 +99,17 @@ pub(in crate::plan) fn predict_activation(node: &Node, after: &Node, store: &Sto
 
     let mut services = Vec::from_iter(outdated.iter().map(|(_, s)| s.name.to_string()));
     services.sort_unstable();
-    prediction.risks.push(Risk::ActivationReplacesTasks { services });
+    let text = format!(
+        "Swarm replaces the outdated tasks of {} on this node immediately, without the update \
+         policy or an automatic rollback.",
+        name_list(services)
+    );
+    prediction.warnings.push(Warning::note(WarningId::ActivationReplacesTasks, text));
 
     for (task, service) in outdated {
         let images = [&*task.spec.image, &*service.image];
         let mounts = [&task.spec.mounts[..], &service.mounts[..]];
-        prediction.risks.extend(major_version_risk(&service.name, images, mounts));
+        prediction.warnings.extend(major_version_risk(&service.name, images, mounts));
         prediction.replaced.push((service.id.clone(), task.image_tag().to_owned()));
     }
     prediction
@@ -104,30 +117,41 @@ pub(in crate::plan) fn predict_activation(node: &Node, after: &Node, store: &Sto
 
 /// Adds the prediction for each service that has tasks evicted.
 fn add_service_risks(id: &NodeId, store: &Store, node: &mut Prediction) {
-    let mut risks = Vec::new();
+    let mut warnings = Vec::new();
     for evictions in &node.leaving {
         let Some(service) = store.service(&evictions.service) else { continue };
         let prediction = predict(service, Cause::Eviction(evictions), store);
         node.stops += prediction.stops;
         node.is_destructive |= prediction.is_destructive;
-        risks.extend(prediction.risks);
+        warnings.extend(prediction.warnings);
 
-        let (mut move_risks, query) = assess_handover(service, id, store);
+        let (mut move_warnings, query) = assess_handover(service, id, store);
         // The data of a task that gets no replacement waits for it.
         if evictions.rescheduled() == 0 {
-            move_risks.retain(|risk| !matches!(risk, Risk::DataLeft(loss) if loss.is_move()));
+            move_warnings.retain(|warning| !warning.data_loss().is_some_and(DataLoss::is_move));
         }
-        risks.extend(move_risks);
+        warnings.extend(move_warnings);
         let is_pinned = service.constraints.iter().any(|constraint| is_pin(constraint));
         if is_pinned && service.mode == Mode::Replicated(1) && service.local_volume().is_some() {
-            risks.push(Risk::MovableWithData { service: service.name.to_string() });
+            warnings.push(move_note(&service.name));
         }
         node.query.merge(query);
     }
-    node.risks.extend(merge_impacts(risks.into_iter()));
+    node.warnings.extend(warnings);
+    node.warnings.extend(impact_warnings(&node.leaving, store));
 
     let down = node.leaving.iter().filter(|l| l.running > 0 && l.running_elsewhere == 0);
-    node.risks.extend(store.affected_by(down.map(|leaving| &leaving.service)).map(Risk::Affects));
+    node.warnings
+        .extend(store.affected_by(down.map(|leaving| &leaving.service)).map(affected_warning));
+}
+
+/// Returns the note for an evicted service that is pinned to the node with its local volume.
+fn move_note(service: &str) -> Warning {
+    let text =
+        format!("To run {service} on another node with its data, use 'skep service move' first.");
+    Warning::note(WarningId::MovableWithData, text)
+        .for_service(service)
+        .suggesting(Suggestion::Move(service.to_owned()))
 }
 
 /// Summarizes where evicted tasks go, or returns `if_none` if no task stops.
@@ -199,7 +223,7 @@ pub(in crate::plan) fn count_live_tasks(node: &Node, store: &Store) -> usize {
 }
 
 /// Returns the services, the data and the labels that depend on `node` being part of the Swarm.
-pub(in crate::plan) fn removal_risks(node: &Node, store: &Store) -> Vec<Risk> {
+pub(in crate::plan) fn removal_risks(node: &Node, store: &Store) -> Vec<Warning> {
     let mut services = Vec::new();
     let mut places = BTreeSet::new();
     for service in store.services().filter(|service| !service.mode.is_job()) {
@@ -225,17 +249,23 @@ pub(in crate::plan) fn removal_risks(node: &Node, store: &Store) -> Vec<Risk> {
     }
     services.sort_unstable();
 
-    let mut risks = Vec::new();
+    let mut warnings = Vec::new();
     if !services.is_empty() {
-        risks.push(Risk::LastEligibleNode { services });
+        let text = format!("No other node meets the constraints of {}.", name_list(services));
+        warnings.push(Warning::caution(WarningId::LastEligibleNode, text));
     }
     // A host that has already joined again has its data, but none of its labels.
     if !places.is_empty() && store.successor(node).is_none() {
-        risks.push(Risk::DataStaysOnNode { places: places.into_iter().collect() });
+        let text = format!("The data in {} stays on the node's disk.", name_list(places));
+        warnings.push(Warning::caution(WarningId::DataStaysOnNode, text));
     }
     if !node.labels.is_empty() {
-        let labels = node.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-        risks.push(Risk::NodeLabelsDeleted { labels });
+        let labels = node.labels.iter().map(|(key, value)| format!("{key}={value}"));
+        let text = format!(
+            "The node's labels are deleted: {}. Add them again if the host rejoins.",
+            Vec::from_iter(labels).join(", ")
+        );
+        warnings.push(Warning::caution(WarningId::NodeLabelsDeleted, text));
     }
-    risks
+    warnings
 }

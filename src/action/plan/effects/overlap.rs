@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use skep_base::text::shell_quote;
+use skep_base::text::{format_duration_exact, shell_quote};
 use skep_cluster::{
     Mode, Mount, Node, Service, Store, Task,
     hosts::NodeQuery,
@@ -13,7 +13,7 @@ use skep_cluster::{
 };
 
 use super::{Prediction, SpecUpdate, data::may_hold_data, running_tasks};
-use crate::plan::risk::{Addition, Advice, OverlapCause, Risk};
+use crate::plan::risk::{Addition, Advice, Consequence, Fix, Loss, Warning, WarningId};
 
 /// How long Swarm waits for a task to stop before it starts the replacement
 /// anyway (swarmkit `orchestrator/restart`).
@@ -32,6 +32,16 @@ const FILE_STORE_WORDS: [&str; 10] = [
     "www",
 ];
 
+/// The reason why two copies of a service run at the same time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum OverlapCause {
+    StartFirst,
+    /// The stop grace period is longer than Swarm waits.
+    SlowStop,
+    /// A one-replica service gets more replicas.
+    ScaleUp,
+}
+
 /// Predicts whether `update` runs a second copy next to the only one. `updated` is `service` with
 /// the new spec.
 pub(super) fn predict_overlap(
@@ -45,7 +55,7 @@ pub(super) fn predict_overlap(
         // An interrupted update has stopped the service, whose task may still be running.
         let tasks = store.tasks_of(&service.id);
         let grace = tasks.map(|task| task.spec.stop_grace).max().unwrap_or(MAX_WAIT_FOR_STOP);
-        prediction.risks.push(Risk::StopsFirst { service: service.name.to_string(), grace });
+        prediction.warnings.push(stops_first_note(&service.name, grace));
         return prediction;
     }
 
@@ -57,10 +67,26 @@ pub(super) fn predict_overlap(
     let can_wait = cause == OverlapCause::SlowStop && update.replicas() == (Some(1), Some(1));
     if can_wait && (writers.must_run_alone() || !writers.common_locations().is_empty()) {
         let grace = writers.tasks.iter().map(|task| task.spec.stop_grace).max().unwrap_or_default();
-        prediction.risks.push(Risk::StopsFirst { service: service.name.to_string(), grace });
+        prediction.warnings.push(stops_first_note(&service.name, grace));
         return prediction;
     }
     writers.predict()
+}
+
+/// Notes that skep waits for the old task, because Swarm would not wait for the whole `grace` period.
+fn stops_first_note(service: &str, grace: Duration) -> Warning {
+    let grace = format_duration_exact(grace);
+    let text = format!(
+        "skep stops {service} before the update and waits up to {grace}, because Swarm would \
+         start the new task after a minute."
+    );
+    let message = format!(
+        "Two copies of {service} may write to its data at once, because it has {grace} to stop and \
+         Swarm waits only a minute."
+    );
+    let advice = vec!["Omit --detach, so that skep can wait for it.".into()];
+    let note = Warning::note(WarningId::StopsFirst, text).for_service(service);
+    Warning { loss_if_detached: Some(Loss { message, advice }), ..note }
 }
 
 /// Predicts whether the replacements of the evicted `tasks` start before those have stopped.
@@ -123,17 +149,32 @@ impl<'a> Writers<'a> {
         let mut common = self.common_locations();
         common.retain(|(_, location)| may_hold_data(location, &eligible, self.store, &mut query));
 
-        let mut risks = Vec::new();
+        let mut warnings = Vec::new();
         if self.must_run_alone() || !common.is_empty() {
             let mounts = Vec::from_iter(common.iter().map(|(mount, _)| *mount));
-            risks.push(Risk::CopiesOverlap {
-                service: self.service.name.to_string(),
-                mount: mounts.first().map(|mount| mount.source.to_string()),
-                cause: self.cause,
-                advice: self.advice(&mounts),
-            });
+            warnings.push(self.warning(&mounts));
         }
-        Prediction { risks, query, ..Prediction::default() }
+        Prediction { warnings, query, ..Prediction::default() }
+    }
+
+    /// Warns that two copies write to `mounts`. There are none if only a label forbids the overlap.
+    fn warning(&self, mounts: &[&Mount]) -> Warning {
+        let service = &self.service.name;
+        let effect = match mounts.first().map(|mount| &mount.source) {
+            Some(path) if path.starts_with('/') => {
+                format!("write to {path} at once and corrupt it")
+            }
+            Some(volume) => format!("write to the volume {volume} at once and corrupt it"),
+            None => "run at once, despite skep.overlap=never".to_owned(),
+        };
+        let text = format!("Two copies of {service} may {effect}.");
+        let order = (self.cause == OverlapCause::StartFirst).then(|| "stop-first".to_owned());
+        let warning = Warning::danger(WarningId::CopiesOverlap, text)
+            .for_service(service)
+            .counting_as_loss()
+            .with_advice(self.advice(mounts))
+            .with_fix(Fix::StopFirst, order);
+        if mounts.is_empty() { warning } else { warning.causing(Consequence::DataLoss) }
     }
 
     fn eligible_nodes(&self) -> Vec<&'a Node> {
@@ -265,17 +306,25 @@ pub(super) fn predict_second_server(
                 can_meet && may_hold_data(&location, &eligible, store, &mut prediction.query)
             };
             if locations.any(is_contested) {
-                let stop = format!("skep service stop {}", shell_quote(&other.name));
-                prediction.risks.push(Risk::SecondServer {
-                    service: updated.name.to_string(),
-                    other: other.name.to_string(),
-                    mount: added.source.to_string(),
-                    advice: vec![Advice::Run("Stop the old service first", stop)],
-                });
+                prediction.warnings.push(second_server_warning(
+                    &updated.name,
+                    &other.name,
+                    &added.source,
+                ));
             }
         }
     }
     prediction
+}
+
+fn second_server_warning(service: &str, other: &str, mount: &str) -> Warning {
+    let text = format!("{service} and {other} may write to {mount} at once and corrupt it.");
+    let stop = format!("skep service stop {}", shell_quote(other));
+    Warning::danger(WarningId::SecondServer, text)
+        .for_service(service)
+        .causing(Consequence::DataLoss)
+        .counting_as_loss()
+        .with_advice(vec![Advice::Run("Stop the old service first", stop)])
 }
 
 /// Returns true if `mount` is storage with a fixed name that `current` does not mount yet.

@@ -16,14 +16,17 @@ use super::{
     scaling::{is_excluded, running, running_tasks},
     specified::with_placement_of,
 };
-use crate::plan::risk::{Risk, shortage::shortages};
+use crate::plan::risk::{
+    Warning, WarningId,
+    shortage::{Shortage, shortages},
+};
 
 /// How placement affects a rollout.
 #[derive(Default)]
 pub(super) struct PlacementOutcome {
     /// Replaces the usual summary if the rollout stalls.
     pub summary: Option<String>,
-    pub risks: Vec<Risk>,
+    pub warnings: Vec<Warning>,
     /// If the rollout stalls, the number of running tasks that it stops first.
     pub stalled_after: Option<u64>,
     /// The rollout may stall at any slot, so the task counts are upper bounds.
@@ -41,10 +44,10 @@ pub(super) fn predict(
     let space = capacity_after(update, service, store);
     let mut outcome =
         PlacementOutcome { unplaced: unplaced(&space, &updated), ..PlacementOutcome::default() };
-    outcome.risks.extend(cannot_finish(update, service, &space, store));
-    outcome.may_not_finish = !outcome.risks.is_empty();
+    outcome.warnings.extend(cannot_finish(update, service, &space, store));
+    outcome.may_not_finish = !outcome.warnings.is_empty();
     if !runs_only_on_paused_nodes(&updated, &space, store) {
-        outcome.risks.extend(shortages(&space, &updated).map(Risk::Unschedulable));
+        outcome.warnings.extend(shortages(&space, &updated).map(Shortage::unschedulable));
     }
 
     let surviving = update.surviving_tasks(service, store);
@@ -54,7 +57,7 @@ pub(super) fn predict(
     if surviving == 0 {
         let stops = running(service, store);
         if service.mode.is_global() && stops > 0 && space.tasks == 0 {
-            outcome.risks.push(Risk::UpdateCausesOutage);
+            outcome.warnings.push(outage_warning());
             outcome.summary = Some(stop_without_replacement(stops));
         }
         return outcome;
@@ -93,10 +96,11 @@ impl Rollout<'_> {
         if outdated > 0
             && let Some(reason) = start_first_blocker(updated, service, store)
         {
-            let stop_first_works = !outcome.may_not_finish;
-            outcome.risks.insert(0, Risk::StartFirstBlocked { reason, stop_first_works });
+            let advice = if outcome.may_not_finish { "" } else { " Use stop-first." };
+            let text = format!("The start-first update will hang: {}.{advice}", reason.explain());
+            outcome.warnings.insert(0, Warning::caution(WarningId::StartFirstBlocked, text));
         } else if space.tasks > 0 && beside.tasks == 0 && outdated > 0 {
-            outcome.risks.extend(shortages(&beside, updated).map(Risk::NoCapacityForStartFirst));
+            outcome.warnings.extend(shortages(&beside, updated).map(Shortage::blocks_start_first));
         } else if space.tasks > 0 {
             return;
         }
@@ -117,7 +121,7 @@ impl Rollout<'_> {
         let first_batch = batch_size(policy, outdated);
         let mut summary = stop_without_replacement(first_batch);
         match surviving - first_batch {
-            0 => outcome.risks.push(Risk::UpdateCausesOutage),
+            0 => outcome.warnings.push(outage_warning()),
             rest => summary += &format!("; {}", keep_running(rest, updated, store)),
         }
         outcome.summary = Some(summary);
@@ -154,6 +158,11 @@ pub(super) fn unplaced(room: &PlacementCapacity, service: &Service) -> u64 {
         Mode::ReplicatedJob { total, .. } if room.tasks == 0 => total,
         _ => room.desired.saturating_sub(room.tasks),
     }
+}
+
+fn outage_warning() -> Warning {
+    let text = "The service goes down because its tasks stop and no replacement can start.";
+    Warning::danger(WarningId::UpdateCausesOutage, text)
 }
 
 fn stop_without_replacement(tasks: u64) -> String {
@@ -215,7 +224,7 @@ fn cannot_finish(
     service: &Service,
     space: &PlacementCapacity,
     store: &Store,
-) -> Option<Risk> {
+) -> Option<Warning> {
     let is_short = space.tasks > 0 && space.tasks < space.desired;
     let is_replaced = update.replaces_tasks()
         && (running(service, store) < space.desired || update.outdated_tasks(service, store) > 0);
@@ -224,15 +233,16 @@ fn cannot_finish(
         return None;
     }
 
-    Some(Risk::UpdateCannotFinish {
-        is_rollback: update.is_rollback(),
-        // The engine does not wait for replicas that the same write adds, but they
-        // compete for room.
-        is_certain: update.replicas().0.is_none_or(|before| before > space.tasks),
-        capacity: space.tasks,
-        desired: space.desired,
-        can_scale: service.mode.can_scale(),
-    })
+    let PlacementCapacity { tasks: capacity, desired, .. } = *space;
+    // The engine does not wait for replicas that the same write adds, but they compete for room.
+    let is_certain = update.replicas().0.is_none_or(|before| before > capacity);
+    let text = format!(
+        "The {} {} finish because only {capacity} of {desired} tasks fit. {} capacity first.",
+        if update.is_rollback() { "rollback" } else { "update" },
+        if is_certain { "can't" } else { "may not" },
+        if service.mode.can_scale() { format!("Scale to {capacity} or add") } else { "Add".into() },
+    );
+    Some(Warning::caution(WarningId::UpdateCannotFinish, text))
 }
 
 /// Explains why some of the service's tasks can't be placed, and suggests a fix.

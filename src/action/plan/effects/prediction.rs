@@ -3,7 +3,7 @@
 use skep_cluster::{ServiceId, hosts::NodeQuery, scheduling::EvictionImpact};
 
 use super::Uptime;
-use crate::plan::risk::{Risk, Severity};
+use crate::plan::risk::{Severity, Warning, WarningId};
 
 /// The predicted effect of a change on one object.
 #[derive(Debug, Default)]
@@ -11,14 +11,14 @@ pub(in crate::plan) struct Prediction {
     /// A one-line description, such as `replaces 3 tasks, 1 at a time, stop-first`.
     pub summary: String,
     pub uptime: Uptime,
-    pub risks: Vec<Risk>,
-    /// The lookups on the nodes that the risks depend on.
+    pub warnings: Vec<Warning>,
+    /// The lookups on the nodes that the warnings depend on.
     pub query: NodeQuery,
     /// The risk to the Swarm's quorum. In a plan for several nodes, only the last one applies.
-    pub quorum_risk: Option<Risk>,
+    pub quorum_warning: Option<Warning>,
     /// For a demotion, the number of reachable managers that remain.
     pub remaining_managers: Option<usize>,
-    /// Requires a typed confirmation even if no risk is a [`Severity::Danger`].
+    /// Requires a typed confirmation even if no warning is a [`Severity::Danger`].
     pub is_destructive: bool,
     /// Running tasks that are replaced or stopped.
     pub restarts: u64,
@@ -35,14 +35,18 @@ pub(in crate::plan) struct Prediction {
 }
 
 impl Prediction {
-    /// Adds the risks of `other` and their lookups.
+    /// Adds the warnings of `other` and their lookups.
     pub fn absorb(&mut self, other: Self) {
-        self.risks.extend(other.risks);
+        self.warnings.extend(other.warnings);
         self.query.merge(other.query);
     }
 
+    pub fn has(&self, id: WarningId) -> bool {
+        self.warnings.iter().any(|warning| warning.id == id)
+    }
+
     pub fn is_dangerous(&self) -> bool {
-        let mut risks = self.risks.iter().chain(&self.quorum_risk);
-        self.is_destructive || risks.any(|risk| risk.severity() == Severity::Danger)
+        let mut warnings = self.warnings.iter().chain(&self.quorum_warning);
+        self.is_destructive || warnings.any(|warning| warning.severity == Severity::Danger)
     }
 }

@@ -4,16 +4,16 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use skep_base::text::pluralize;
+use skep_base::text::{format_duration_exact, pluralize};
 use skep_cluster::{Mode, Service, Store, UpdateConfig, UpdateState, history::IdleState};
 
-use crate::plan::risk::{OnFailure, Risk};
+use crate::plan::risk::{Warning, WarningId};
 
 /// Tasks that start without replacing a running task.
 #[derive(Default)]
 pub(super) struct Reruns {
     pub summary: Option<String>,
-    pub risks: Vec<Risk>,
+    pub warnings: Vec<Warning>,
 }
 
 /// Predicts the rerun of a job, or returns `None` if the service is not a job.
@@ -26,7 +26,10 @@ pub(super) fn predict_job_rerun(
     store: &Store,
 ) -> Option<Reruns> {
     if completions == Some(0) && service.mode.is_job() {
-        return Some(Reruns { summary: Some("the job runs no tasks".into()), risks: Vec::new() });
+        return Some(Reruns {
+            summary: Some("the job runs no tasks".into()),
+            warnings: Vec::new(),
+        });
     }
     let stops = match store.tally(&service.id).running {
         0 => String::new(),
@@ -40,9 +43,14 @@ pub(super) fn predict_job_rerun(
         _ => return None,
     };
     let (completed, _) = store.service_progress(service).job.unwrap_or_default();
+    let rerun = (completed > 0).then(|| {
+        let tasks = pluralize(completed, "completed task", "completed tasks");
+        let text = format!("Any change reruns the whole job, including {tasks}.");
+        Warning::caution(WarningId::JobRerun, text)
+    });
     Some(Reruns {
         summary: Some(format!("{stops}the job runs again: {starts}")),
-        risks: (completed > 0).then_some(Risk::JobRerun { completed }).into_iter().collect(),
+        warnings: Vec::from_iter(rerun),
     })
 }
 
@@ -60,14 +68,19 @@ pub(super) fn predict_idle_slot_starts(
     let done = slots(|idle| matches!(idle, IdleState::Done));
     let waiting = slots(|idle| matches!(idle, IdleState::NextRun(_)));
 
-    let mut risks = Vec::new();
+    let mut warnings = Vec::new();
     if done > 0 {
-        risks.push(Risk::OneShotRerun { tasks: done });
+        warnings.push(one_shot_rerun(done));
     }
     if waiting > 0 {
-        risks.push(Risk::ScheduledRunStartsEarly { tasks: waiting });
+        let tasks = pluralize(waiting, "task starts", "tasks start");
+        let text = format!("{tasks} now instead of waiting for the next scheduled run.");
+        warnings.push(Warning::caution(WarningId::ScheduledRunStartsEarly, text));
     }
-    Reruns { summary: (starts > 0).then(|| pluralize(starts, "task starts", "tasks start")), risks }
+    Reruns {
+        summary: (starts > 0).then(|| pluralize(starts, "task starts", "tasks start")),
+        warnings,
+    }
 }
 
 /// Predicts the finished tasks that a rollback reruns. The engine ignores finished tasks during a
@@ -84,9 +97,14 @@ pub(super) fn predict_rollback_reruns(
         0 => Reruns::default(),
         tasks => Reruns {
             summary: Some(pluralize(tasks, "task starts", "tasks start")),
-            risks: vec![Risk::OneShotRerun { tasks }],
+            warnings: vec![one_shot_rerun(tasks)],
         },
     }
+}
+
+fn one_shot_rerun(tasks: u64) -> Warning {
+    let tasks = pluralize(tasks, "task that has finished runs", "tasks that have finished run");
+    Warning::caution(WarningId::OneShotRerun, format!("{tasks} again."))
 }
 
 /// Returns the time for which an update policy monitors each new task.
@@ -97,7 +115,7 @@ pub(super) fn monitor_period(policy: &Value) -> Duration {
 
 /// Returns a warning if the service's tasks exit by design and `policy` reacts to that. The engine
 /// counts any exit during the monitor period as a failure (measured on 20.10 to 28.5).
-pub(super) fn early_exit_risk(policy: &Value, service: &Service, store: &Store) -> Option<Risk> {
+pub(super) fn early_exit_risk(policy: &Value, service: &Service, store: &Store) -> Option<Warning> {
     let idle = service.idle_slots(store.tasks_of(&service.id), store);
     let exits = idle.values().any(|idle| matches!(idle, IdleState::Done | IdleState::NextRun(_)));
     if !exits || policy["MaxFailureRatio"].as_f64().is_some_and(|ratio| ratio >= 1.0) {
@@ -106,17 +124,16 @@ pub(super) fn early_exit_risk(policy: &Value, service: &Service, store: &Store) 
 
     let desired = store.service_progress(service).desired;
     let has_several_batches = (1..desired).contains(&policy["Parallelism"].as_u64().unwrap_or(1));
-    let on_failure = match policy["FailureAction"].as_str() {
-        Some("rollback") => OnFailure::RollBack,
+    let reaction = match policy["FailureAction"].as_str() {
+        Some("rollback") => "rolls back and runs it again with the old spec",
         Some("continue") => return None,
-        _ => OnFailure::Pause,
+        // A pause only holds back later batches.
+        _ if !has_several_batches => return None,
+        _ => "pauses the update and the other tasks may not run",
     };
-
-    // A pause only holds back later batches.
-    if matches!(on_failure, OnFailure::Pause) && !has_several_batches {
-        return None;
-    }
-    Some(Risk::EarlyExitFailsUpdate { monitor: monitor_period(policy), on_failure })
+    let monitor = format_duration_exact(monitor_period(policy));
+    let text = format!("If a task exits within {monitor}, even with code 0, Swarm {reaction}.");
+    Some(Warning::caution(WarningId::EarlyExitFailsUpdate, text))
 }
 
 /// Counts the running tasks that a paused update has not replaced. Any write clears the update

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::plan::{
     object::{RolloutRole, document::replicas},
-    risk::{Risk, Starts},
+    risk::{Consequence, Starts, Warning, WarningId},
 };
 
 /// The number of nodes that a summary names.
@@ -32,26 +32,37 @@ impl SpecUpdate<'_> {
         let replaced =
             placement.stalled_after.unwrap_or_else(|| self.outdated_tasks(service, store));
 
-        let mut risks: Vec<Risk> = self.scale_to_zero_risk(service, store).into_iter().collect();
+        let mut warnings: Vec<Warning> =
+            self.scale_to_zero_risk(service, store).into_iter().collect();
         // A task that stops is not replaced.
         let paused = count_outdated_in_paused_update(service, store).unwrap_or(0);
         let tasks = paused.min(self.surviving_tasks(service, store));
         if !self.replaces_tasks() && tasks > 0 {
-            risks.push(Risk::ResumesPausedUpdate { tasks });
+            let tasks = pluralize(tasks, "task that is still", "tasks that are still");
+            let text =
+                format!("This resumes the paused update and replaces {tasks} on the old spec.");
+            warnings.push(Warning::danger(WarningId::ResumesPausedUpdate, text));
         }
+        // The orchestrator does not replace a task that differs from the spec only in its placement,
+        // even if the ports changed too.
         let with_old_ports = self.count_tasks(TaskMatch::KeepsOldPorts, service, store);
         if with_old_ports > 0 {
-            risks.push(Risk::PortsNotApplied { tasks: with_old_ports });
+            let text = format!(
+                "{} the old ports. Docker skips port changes after a placement change. Force an \
+                 update to apply them.",
+                pluralize(with_old_ports, "running task keeps", "running tasks keep"),
+            );
+            warnings.push(Warning::caution(WarningId::PortsNotApplied, text));
         }
-        risks.extend(self.paused_nodes_risk(service, store));
-        risks.extend(self.rerun_risks(service, store));
-        risks.extend(placement.risks);
+        warnings.extend(self.paused_nodes_risk(service, store));
+        warnings.extend(self.rerun_risks(service, store));
+        warnings.extend(placement.warnings);
 
         Prediction {
             summary: placement
                 .summary
                 .unwrap_or_else(|| self.summary(service, placement.may_not_finish, store)),
-            risks,
+            warnings,
             restarts: if service.mode.is_job() {
                 store.tally(&service.id).running
             } else {
@@ -119,7 +130,7 @@ impl SpecUpdate<'_> {
             && placement::capacity_after(self, service, store).tasks > 0
     }
 
-    fn scale_to_zero_risk(self, service: &Service, store: &Store) -> Option<Risk> {
+    fn scale_to_zero_risk(self, service: &Service, store: &Store) -> Option<Warning> {
         let (Some(1..), Some(0)) = self.replicas() else { return None };
 
         let progress = store.service_progress(service);
@@ -127,31 +138,34 @@ impl SpecUpdate<'_> {
         if service.is_cron_job() && running(service, store) == 0 {
             None
         } else if is_idle && progress.idle.waiting > 0 {
-            Some(Risk::NextRunCanceled)
+            Some(Warning::caution(
+                WarningId::NextRunCanceled,
+                "The next scheduled run will not start.",
+            ))
         } else if is_idle && progress.idle.done > 0 {
             None
         } else if service.mode.is_job() {
-            Some(Risk::JobScaledToZero)
+            Some(Warning::caution(WarningId::JobScaledToZero, "The job will not run any tasks."))
         } else {
-            Some(Risk::AllReplicasStop)
+            Some(all_replicas_stop())
         }
     }
 
-    fn rerun_risks(self, service: &Service, store: &Store) -> Vec<Risk> {
+    fn rerun_risks(self, service: &Service, store: &Store) -> Vec<Warning> {
         let desired = replicas(self.after);
         let empty = count_empty_slots(self.document, self.after, service, store);
         if desired == Some(0) {
             Vec::new()
         } else if let Some(job) = reruns::predict_job_rerun(service, desired, store) {
-            job.risks
+            job.warnings
         } else if self.replaces_tasks() {
-            let mut risks = reruns::predict_idle_slot_starts(service, empty, store).risks;
+            let mut warnings = reruns::predict_idle_slot_starts(service, empty, store).warnings;
             if !self.is_rollback() {
-                risks.extend(reruns::early_exit_risk(self.policy(), service, store));
+                warnings.extend(reruns::early_exit_risk(self.policy(), service, store));
             }
-            risks
+            warnings
         } else if self.is_rollback() {
-            reruns::predict_rollback_reruns(service, empty, store).risks
+            reruns::predict_rollback_reruns(service, empty, store).warnings
         } else {
             Vec::new()
         }
@@ -230,7 +244,7 @@ impl Uptime {
         }
 
         let surviving = running.saturating_sub(prediction.stops);
-        if surviving == 0 || prediction.risks.contains(&Risk::UpdateCausesOutage) {
+        if surviving == 0 || prediction.has(WarningId::UpdateCausesOutage) {
             return Self::Down;
         }
 
@@ -255,6 +269,11 @@ impl Uptime {
             .find_map(|service| RequestGap::find(service, are_new_tasks_ready, store));
         Self::Up { up, running, gap }
     }
+}
+
+pub(super) fn all_replicas_stop() -> Warning {
+    let text = "The service goes down because all replicas stop.";
+    Warning::danger(WarningId::AllReplicasStop, text).causing(Consequence::Downtime)
 }
 
 /// Returns how many of the `replaced` tasks are down at the same time under `policy`.

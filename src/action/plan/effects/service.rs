@@ -4,11 +4,12 @@ use skep_cluster::{Mount, Service, ServiceId, Store};
 
 use super::{
     Prediction, SpecUpdate, Turnover, Uptime, cause::Cause, eviction, failures, memory, overlap,
-    predict_moved_tag, running_tasks, spec_risks, specified::with_spec, startup, subnets, volumes,
+    predict_moved_tag, rollout::all_replicas_stop, running_tasks, spec_risks, specified::with_spec,
+    startup, subnets, volumes,
 };
 use crate::plan::{
     object::{Request, RolloutRole},
-    risk::Risk,
+    risk::{Consequence, Warning, WarningId},
 };
 
 /// Predicts what happens to the tasks of `service`.
@@ -18,10 +19,10 @@ pub(super) fn predict(service: &Service, cause: Cause<'_>, store: &Store) -> Pre
         Cause::Eviction(leaving) => eviction::predict(service, leaving),
     };
 
-    if let Some(risk) = failures::new_task_failure_risk(service, cause, store) {
+    if let Some(warning) = failures::new_task_failure_risk(service, cause, store) {
         // An eviction gives up running tasks for the failing ones, and no rollback restores them.
         prediction.is_destructive |= matches!(cause, Cause::Eviction(..));
-        prediction.risks.push(risk);
+        prediction.warnings.push(warning);
     }
     prediction
 }
@@ -41,8 +42,8 @@ fn predict_spec_change(update: SpecUpdate<'_>, service: &Service, store: &Store)
     prediction.absorb(overlap::predict_overlap(update, &current, &updated, store));
     prediction.absorb(overlap::predict_second_server(Some(&current), &updated, after, store));
     prediction.absorb(update.turnover(&current, &updated, store).assess(store));
-    prediction.risks.extend(volumes::recorded_node_note(&current, &updated, store));
-    prediction.risks.extend(volumes::missing_volume_risk(update, &current, &updated, store));
+    prediction.warnings.extend(volumes::recorded_node_note(&current, &updated, store));
+    prediction.warnings.extend(volumes::missing_volume_risk(update, &current, &updated, store));
 
     prediction.absorb(startup::predict_startup(Some((service, before)), &updated, after, store));
     if update.profile.rollout == RolloutRole::EarlierSpec && update.replaces_tasks() {
@@ -61,6 +62,12 @@ pub(in crate::plan) fn assess_removal(id: &ServiceId, store: &Store) -> Predicti
     store.service(id).map(assess).unwrap_or_default()
 }
 
+/// Warns that the removal of a service stops its running tasks.
+pub(in crate::plan) fn service_removed() -> Warning {
+    Warning::danger(WarningId::ServiceRemoved, "The service goes down.")
+        .causing(Consequence::Downtime)
+}
+
 /// Predicts the effect of writing a service's spec.
 pub(in crate::plan) fn predict_update(update: SpecUpdate<'_>, store: &Store) -> Prediction {
     let service = update.document.target.service().and_then(|id| store.service(id));
@@ -69,18 +76,18 @@ pub(in crate::plan) fn predict_update(update: SpecUpdate<'_>, store: &Store) -> 
         None => Prediction {
             summary: "effect unknown: the service has not been loaded yet".into(),
             uptime: Uptime::Unknown,
-            risks: match update.replicas() {
-                (Some(1..), Some(0)) => vec![Risk::AllReplicasStop],
+            warnings: match update.replicas() {
+                (Some(1..), Some(0)) => vec![all_replicas_stop()],
                 _ => Vec::new(),
             },
             ..Prediction::default()
         },
     };
-    prediction.risks.extend(spec_risks::collect(update, service, store));
+    prediction.warnings.extend(spec_risks::collect(update, service, store));
     // A stack plan counts the addresses of all its services together.
     if update.profile.request != Request::Deploy {
         let written = [(update.document.name.as_str(), update.after)];
-        prediction.risks.extend(subnets::shortages(&written, &[], store));
+        prediction.warnings.extend(subnets::shortages(&written, &[], store));
     }
     prediction
 }

@@ -8,6 +8,7 @@ use skep_cluster::{
     scheduling::task_predating_previous_spec, tags::TagVersion,
 };
 
+use skep_base::text::format_duration_exact;
 use skep_cluster::scheduling::{DISCARD_LABEL, DISPOSABLE_LABEL, OVERLAP_LABEL, STORAGE_LABEL};
 
 use super::{
@@ -17,7 +18,7 @@ use super::{
 use crate::{
     plan::{
         object::{Request, RolloutRole, policy::canary_duration},
-        risk::{Risk, SHORT_DIGEST_LEN},
+        risk::{Consequence, Warning, WarningId, short_digest},
     },
     spec::image::image_of,
 };
@@ -27,67 +28,87 @@ pub(super) fn collect(
     update: SpecUpdate<'_>,
     service: Option<&Service>,
     store: &Store,
-) -> Vec<Risk> {
-    let mut risks = Vec::new();
+) -> Vec<Warning> {
+    let mut warnings = Vec::new();
     if let Some(watch) = update.canary {
-        risks.extend(canary_risks(update.desired_tasks(store), watch));
+        warnings.extend(canary_risks(update.desired_tasks(store), watch));
     }
-    risks.extend(service.and_then(|service| unfinished_update(update, service, store)));
+    warnings.extend(service.and_then(|service| unfinished_update(update, service, store)));
     if changes_policy(update) {
-        risks.push(Risk::RollbackTargetReplaced);
+        let text = "After this, `docker service rollback` restores only the update policy.";
+        warnings.push(Warning::note(WarningId::RollbackTargetReplaced, text));
     }
 
-    risks.extend(labels_on_containers(&update.document.name, update.after));
-    risks.extend(dropped_digest(update));
-    risks.extend(kept_build(update));
-    risks.extend(major_version_with_data(update));
-    risks.extend(unpinned_image(update, service, store));
-    risks.extend(service.and_then(|service| pinned_image_failure(update, service, store)));
+    warnings.extend(labels_on_containers(&update.document.name, update.after));
+    warnings.extend(dropped_digest(update));
+    warnings.extend(kept_build(update));
+    warnings.extend(major_version_with_data(update));
+    warnings.extend(unpinned_image(update, service, store));
+    warnings.extend(service.and_then(|service| pinned_image_failure(update, service, store)));
 
     if update.is_rollback() {
         if let Some(service) = service {
-            risks.extend(rollback_target(update, service, store));
+            warnings.extend(rollback_target(update, service, store));
         }
         let (from, to) = update.replicas();
         if from != to {
             let from = from.unwrap_or(0);
             let to = to.unwrap_or(0);
-            risks.push(Risk::RollbackChangesScale { from, to });
+            let text = format!("The rollback changes the replica count from {from} to {to}.");
+            warnings.push(Warning::caution(WarningId::RollbackChangesScale, text));
         }
     }
-    risks
+    warnings
 }
 
 /// Warns about each of skep's labels that `spec` has only on its containers.
-pub(super) fn labels_on_containers(service: &str, spec: &serde_json::Value) -> Vec<Risk> {
+pub(super) fn labels_on_containers(service: &str, spec: &serde_json::Value) -> Vec<Warning> {
     let is_misplaced = |label: &&str| {
         spec["Labels"][label].is_null()
             && !spec["TaskTemplate"]["ContainerSpec"]["Labels"][label].is_null()
     };
     let labels = [DISCARD_LABEL, DISPOSABLE_LABEL, OVERLAP_LABEL, STORAGE_LABEL].into_iter();
-    let to_risk = |label| Risk::LabelOnContainers { service: service.to_owned(), label };
-    labels.filter(is_misplaced).map(to_risk).collect()
+    let warn = |label| {
+        let text = format!(
+            "The label {label} of {service} is ignored, because it is a container label. Move it \
+             from labels to deploy.labels."
+        );
+        Warning::caution(WarningId::LabelOnContainers, text).for_service(service)
+    };
+    labels.filter(is_misplaced).map(warn).collect()
 }
 
 fn changes_policy(update: SpecUpdate<'_>) -> bool {
     update.profile.rollout == RolloutRole::PolicyOnly
 }
 
-fn unfinished_update(update: SpecUpdate<'_>, service: &Service, store: &Store) -> Option<Risk> {
+fn unfinished_update(update: SpecUpdate<'_>, service: &Service, store: &Store) -> Option<Warning> {
     let status = service.update.as_ref()?;
-    let state = status.state.clone();
-    if matches!(state, UpdateState::Paused | UpdateState::RollbackPaused) {
+    let is_update = matches!(status.state, UpdateState::Updating | UpdateState::Paused);
+    let action = if is_update { "update" } else { "rollback" };
+    if matches!(status.state, UpdateState::Paused | UpdateState::RollbackPaused) {
         let message = store.replace_task_ids(&status.message).to_string();
-        return Some(Risk::UpdatePaused { state, message });
+        let text = match message.split_once("due to failure or early termination of task ") {
+            Some((_, task)) => {
+                // A task that the manager has pruned has only an ID, which has no slot.
+                let task = if task.contains('.') { task } else { "a task" };
+                format!("The last {action} paused because {task} failed or stopped early.")
+            }
+            None => format!("The last {action} is paused: {message}"),
+        };
+        return Some(Warning::note(WarningId::UpdatePaused, text).about(&message));
     }
 
     // A policy change is meant to be applied during a rollout.
     if !status.is_running() || changes_policy(update) {
         None
     } else if service.update_config.is_canary() && !update.replaces_tasks() {
-        Some(Risk::CanaryAdvances)
+        let text =
+            "A canary rollout is in progress. This change replaces its next task immediately.";
+        Some(Warning::caution(WarningId::CanaryAdvances, text))
     } else {
-        Some(Risk::UpdateInProgress(state))
+        let text = format!("This change supersedes the {action} that is in progress.");
+        Some(Warning::caution(WarningId::UpdateInProgress, text))
     }
 }
 
@@ -96,15 +117,17 @@ fn new_image(update: SpecUpdate<'_>) -> Option<&str> {
 }
 
 /// Returns a note if a forced update leaves the image pinned to the same digest.
-fn kept_build(update: SpecUpdate<'_>) -> Option<Risk> {
+fn kept_build(update: SpecUpdate<'_>) -> Option<Warning> {
     let counter =
         |spec: &serde_json::Value| spec["TaskTemplate"]["ForceUpdate"].as_u64().unwrap_or(0);
     let is_forced = counter(update.after) > counter(&update.document.spec);
     let is_pinned = image_of(update.after).is_some_and(|image| image.contains('@'));
-    (is_forced && is_pinned && new_image(update).is_none()).then_some(Risk::ForceKeepsBuild)
+    let text = "The image is pinned, so this keeps its build. For a newer one, update the image.";
+    (is_forced && is_pinned && new_image(update).is_none())
+        .then(|| Warning::note(WarningId::ForceKeepsBuild, text))
 }
 
-fn major_version_with_data(update: SpecUpdate<'_>) -> Option<Risk> {
+fn major_version_with_data(update: SpecUpdate<'_>) -> Option<Warning> {
     let before = &update.document.spec;
     let images = [image_of(before)?, new_image(update)?];
     major_version_risk(
@@ -119,7 +142,7 @@ pub(super) fn major_version_risk(
     service: &str,
     [old_image, image]: [&str; 2],
     [old_mounts, mounts]: [&[Mount]; 2],
-) -> Option<Risk> {
+) -> Option<Warning> {
     let (old_repository, old_tag) = image_parts(old_image);
     let (repository, tag) = image_parts(image);
     // A mirror has the same versions under another registry and path.
@@ -134,22 +157,39 @@ pub(super) fn major_version_risk(
         let was_written = |old: &Mount| old.source == mount.source && old.holds_data();
         !mount.source.is_empty() && mount.holds_data() && old_mounts.iter().any(was_written)
     };
-    let data = mounts.iter().find(keeps_data)?.source.to_string();
-    Some(Risk::MajorVersionChanges { service: service.to_owned(), from, to, data })
+    let data = &mounts.iter().find(keeps_data)?.source;
+    let text = if to > from {
+        format!(
+            "{service} goes from major version {from} to {to}, which may convert or reject the \
+             data in {data}. A rollback may not undo that. Back it up first."
+        )
+    } else {
+        format!(
+            "{service} goes back to major version {to}, which may reject the data that {from} has \
+             written to {data}."
+        )
+    };
+    Some(Warning::note(WarningId::MajorVersionChanges, text).for_service(service))
 }
 
 /// Returns a warning if the user typed a new tag in front of the old digest.
-fn dropped_digest(update: SpecUpdate<'_>) -> Option<Risk> {
+fn dropped_digest(update: SpecUpdate<'_>) -> Option<Warning> {
     let typed = update.typed_image?;
     if image_of(update.after) == Some(typed) {
         return None;
     }
 
     let (_, digest) = typed.split_once('@')?;
-    Some(Risk::OldDigestDropped { digest: digest.get(..SHORT_DIGEST_LEN).unwrap_or(digest).into() })
+    let digest = short_digest(digest);
+    let text = format!("The digest {digest}… is removed because it would keep the old image.");
+    Some(Warning::note(WarningId::OldDigestDropped, text))
 }
 
-fn unpinned_image(update: SpecUpdate<'_>, service: Option<&Service>, store: &Store) -> Vec<Risk> {
+fn unpinned_image(
+    update: SpecUpdate<'_>,
+    service: Option<&Service>,
+    store: &Store,
+) -> Vec<Warning> {
     // A stack plan reports the images of all its services together.
     if update.profile.request == Request::Deploy {
         return Vec::new();
@@ -157,19 +197,24 @@ fn unpinned_image(update: SpecUpdate<'_>, service: Option<&Service>, store: &Sto
     let is_tag = |image: &&str| !image.contains('@') && !is_image_id(image);
     let Some(image) = new_image(update).filter(is_tag) else { return Vec::new() };
 
-    let mut risks = vec![Risk::ImageNotPinned { image: image.into() }];
+    let text = format!("{image} has no digest, so nodes may run different images.");
+    let mut warnings = vec![Warning::note(WarningId::ImageNotPinned, text)];
     if !store.running_tasks_near_image(image).any(|task| task.image_tag() == image) {
         match service.and_then(|service| last_failure(service, image, None, store)) {
-            Some(error) => risks.push(Risk::ImageFailedBefore { image: image.into(), error }),
+            Some(error) => warnings.push(image_failed_before(image, &error)),
             None if store.node_facts().settles(image) => {}
-            None => risks.push(Risk::ImageNotRunning { image: image.into() }),
+            None => warnings.push(image_not_running(image)),
         }
     }
-    risks
+    warnings
 }
 
 /// Returns a warning if the user chose a pinned image that the service has failed to run before.
-fn pinned_image_failure(update: SpecUpdate<'_>, service: &Service, store: &Store) -> Option<Risk> {
+fn pinned_image_failure(
+    update: SpecUpdate<'_>,
+    service: &Service,
+    store: &Store,
+) -> Option<Warning> {
     let (Some(image), Some(_)) = (new_image(update), update.typed_image) else { return None };
     let (tag, _) = image.split_once('@')?;
 
@@ -185,49 +230,95 @@ fn pinned_image_failure(update: SpecUpdate<'_>, service: &Service, store: &Store
     if !last.state.is_failure() {
         return None;
     }
-    Some(Risk::ImageFailedBefore { image: tag.into(), error: error_of(last) })
+    Some(image_failed_before(tag, &error_of(last)))
+}
+
+fn image_failed_before(image: &str, error: &str) -> Warning {
+    let text = format!("The last task that used {image} failed: {error}");
+    Warning::danger(WarningId::ImageFailedBefore, text).causing(Consequence::FailingTasks)
+}
+
+pub(in crate::plan) fn image_not_running(image: &str) -> Warning {
+    let text = format!("No task runs {image}. New tasks fail if nodes can't pull it.");
+    Warning::caution(WarningId::ImageNotRunning, text)
 }
 
 /// Returns the reasons to doubt that the previous spec works.
-fn rollback_target(update: SpecUpdate<'_>, service: &Service, store: &Store) -> Vec<Risk> {
-    let mut risks = Vec::new();
+fn rollback_target(update: SpecUpdate<'_>, service: &Service, store: &Store) -> Vec<Warning> {
+    let mut warnings = Vec::new();
     let image = image_of(update.after).unwrap_or_default();
     // After a second update, the previous spec may have the same failing image.
     if new_image(update).is_none()
         && let Some(error) = last_failure(service, image, service.previous_template, store)
     {
-        risks.push(Risk::RollbackKeepsFailingImage { image: image.into(), error });
+        let text = format!("The rollback keeps the image {image}, whose last task failed: {error}");
+        let warning = Warning::danger(WarningId::RollbackKeepsFailingImage, text);
+        warnings.push(warning.causing(Consequence::FailingTasks));
     }
 
     if let Some(task) = task_predating_previous_spec(service, store) {
-        risks.push(Risk::RollbackTargetNeverRan {
-            running: task.image_tag().into(),
-            target: image.split_once('@').map_or(image, |(tag, _)| tag).into(),
-        });
+        let text = format!(
+            "The previous spec ({}) may fail too. Its rollout never finished, and tasks still run \
+             an older spec ({}).",
+            image.split_once('@').map_or(image, |(tag, _)| tag),
+            task.image_tag()
+        );
+        let warning = Warning::danger(WarningId::RollbackTargetNeverRan, text);
+        warnings.push(warning.causing(Consequence::FailingTasks));
     }
 
     if service.was_rolled_back() {
-        let error = store.failed_before_rollback(service).map(error_of);
-        risks.push(Risk::RollbackUndoesRollback { error });
+        let text = "This returns to the spec that was rolled back.";
+        let mut warning = Warning::caution(WarningId::RollbackUndoesRollback, text);
+        if let Some(task) = store.failed_before_rollback(service) {
+            warning.text += &format!(" Its tasks failed: {}", error_of(task));
+            warning.consequence = Some(Consequence::FailingTasks);
+        }
+        warnings.push(warning);
     } else if let Some(task) = store.failed_before_change(service) {
-        risks.push(Risk::RollbackTargetWasFailing { error: error_of(task) });
+        let text =
+            format!("The previous spec was failing when it was replaced: {}", error_of(task));
+        let warning = Warning::caution(WarningId::RollbackTargetWasFailing, text);
+        warnings.push(warning.causing(Consequence::FailingTasks));
     }
 
     // After a bad release and then a scale, the rollback undoes only the scale.
     if service.previous_template == Some(service.template)
         && skep_cluster::history::current_spec_failure(service, store).is_some()
     {
-        risks.push(Risk::RollbackKeepsFailingTasks { service: service.name.to_string() });
+        let text = format!(
+            "The previous spec failed too: it runs the same containers. To choose an earlier \
+             spec, run skep and enter :rollback {}.",
+            service.name
+        );
+        warnings.push(Warning::note(WarningId::RollbackKeepsFailingTasks, text));
     }
-    risks
+    warnings
 }
 
 /// Returns the notes on a canary rollout of `tasks` tasks.
-fn canary_risks(tasks: u64, monitor: Duration) -> Vec<Risk> {
+fn canary_risks(tasks: u64, monitor: Duration) -> Vec<Warning> {
     let schedule = match tasks {
         0 => return Vec::new(),
-        1 => Risk::CanaryHasOneTask { monitor },
-        tasks => Risk::CanarySchedule { tasks, monitor, total: canary_duration(tasks, monitor) },
+        1 => single_canary_note(monitor),
+        tasks => {
+            let text = format!(
+                "Swarm updates {tasks} tasks, one every {0}, and watches the last for an extra {0} \
+                 ({1} in total). A leader change or another update skips the wait.",
+                format_duration_exact(monitor),
+                format_duration_exact(canary_duration(tasks, monitor))
+            );
+            Warning::note(WarningId::CanarySchedule, text)
+        }
     };
-    vec![schedule, Risk::CanaryPolicyStays]
+    let text =
+        "The canary update policy stays in place afterward. skep offers to restore the original.";
+    vec![schedule, Warning::note(WarningId::CanaryPolicyStays, text)]
+}
+
+pub(in crate::plan) fn single_canary_note(monitor: Duration) -> Warning {
+    let monitor = format_duration_exact(monitor);
+    let text =
+        format!("The canary is the only task. Swarm rolls back if it fails within {monitor}.");
+    Warning::note(WarningId::CanaryHasOneTask, text)
 }

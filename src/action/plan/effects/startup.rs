@@ -4,6 +4,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use serde_json::Value;
+use skep_base::text::name_list;
 use skep_cluster::{
     Node, Platform, Service, Store,
     hosts::PathKind,
@@ -15,7 +16,7 @@ use super::{Prediction, Turnover, specified::new_service};
 use crate::{
     plan::{
         object::document::replicas,
-        risk::{Risk, Starts},
+        risk::{Consequence, Starts, Warning, WarningId},
     },
     spec::{RejectedValue, Rejection, image::image_of, validate::rejected_values},
 };
@@ -117,6 +118,14 @@ struct Startup<'a> {
 }
 
 impl Startup<'_> {
+    /// Returns a warning that the new tasks fail. `predicate` follows the service's name.
+    fn failure(&self, id: WarningId, predicate: &str) -> Warning {
+        let service = &self.updated.name;
+        Warning::caution(id, format!("{service} {predicate}"))
+            .for_service(service)
+            .causing(Consequence::FailingTasks)
+    }
+
     /// Returns true if tasks could already start on `node` before the change.
     fn was_candidate(&self, node: &Node) -> bool {
         self.current.is_some_and(|service| may_run(service, node))
@@ -145,11 +154,12 @@ impl Startup<'_> {
             }
 
             if !missing.is_empty() {
-                prediction.risks.push(Risk::BindSourceMissing {
-                    service: self.updated.name.to_string(),
-                    path: source.to_owned(),
-                    nodes: labels(&missing, self.store),
-                });
+                let text = format!(
+                    "can't start on {}, where {source} does not exist. Swarm doesn't create bind \
+                     sources.",
+                    labels(&missing, self.store)
+                );
+                prediction.warnings.push(self.failure(WarningId::BindSourceMissing, &text));
             }
         }
     }
@@ -180,12 +190,13 @@ impl Startup<'_> {
         }
 
         if let Some(platform) = platform {
-            prediction.risks.push(Risk::ImageForOtherPlatform {
-                service: self.updated.name.to_string(),
-                image: self.updated.image_tag().to_owned(),
-                architecture: platform.arch.to_string(),
-                nodes: labels(&foreign, self.store),
-            });
+            let text = format!(
+                "can't run on {} without emulation, because {} is built for {}.",
+                labels(&foreign, self.store),
+                self.updated.image_tag(),
+                platform.arch
+            );
+            prediction.warnings.push(self.failure(WarningId::ImageForOtherPlatform, &text));
         }
     }
 
@@ -201,9 +212,9 @@ impl Startup<'_> {
                 existing.iter().all(|(old, _)| *old != value)
             };
             if is_reported {
-                let service = self.updated.name.to_string();
-                let nodes = labels(&nodes, self.store);
-                prediction.risks.push(Risk::ValueRejected { service, value, nodes });
+                let text =
+                    format!("can't start on {}, because {value}.", labels(&nodes, self.store));
+                prediction.warnings.push(self.failure(WarningId::ValueRejected, &text));
             }
         }
     }
@@ -220,8 +231,8 @@ impl Startup<'_> {
         let existing = SpecFault::find(self.before, old_user);
         for fault in SpecFault::find(self.after, user) {
             if !existing.contains(&fault) {
-                let service = self.updated.name.to_string();
-                prediction.risks.push(Risk::FaultInSpec { service, fault });
+                let text = format!("may fail: {fault}. To fix it, {}.", fault.fix());
+                prediction.warnings.push(self.failure(WarningId::FaultInSpec, &text));
             }
         }
     }
@@ -251,8 +262,8 @@ fn can_execute(platform: &Platform, image: &Arc<str>, node: &Node, store: &Store
     supports_platform(&[architecture], node) || is_compatible || is_emulated()
 }
 
-fn labels(nodes: &[&Node], store: &Store) -> Vec<String> {
+fn labels(nodes: &[&Node], store: &Store) -> String {
     let mut labels: Vec<String> = nodes.iter().map(|node| store.node_label(&node.id)).collect();
     labels.sort_unstable();
-    labels
+    name_list(labels)
 }

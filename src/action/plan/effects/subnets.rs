@@ -11,7 +11,7 @@ use skep_cluster::{
 };
 
 use super::specified::new_service;
-use crate::plan::risk::Risk;
+use crate::plan::risk::{Warning, WarningId};
 
 pub(in crate::plan) fn overlaps(a: &IpNet, b: &IpNet) -> bool {
     a.contains(b) || b.contains(a)
@@ -35,8 +35,8 @@ fn overlay_subnets(request: &Value) -> Vec<Subnet> {
 }
 
 /// Returns the conflicts of the network that `request` creates.
-pub(in crate::plan) fn conflicts(request: &Value, store: &Store) -> Vec<Risk> {
-    let mut risks = Vec::new();
+pub(in crate::plan) fn conflicts(request: &Value, store: &Store) -> Vec<Warning> {
+    let mut warnings = Vec::new();
     for pool in overlay_subnets(request) {
         let Ok(subnet) = pool.subnet.parse::<IpNet>() else { continue };
         let is_overlapping =
@@ -44,13 +44,20 @@ pub(in crate::plan) fn conflicts(request: &Value, store: &Store) -> Vec<Risk> {
         let networks =
             store.networks().filter(|network| network.subnets.iter().any(is_overlapping));
         if let Some(network) = networks.min_by_key(|network| &network.name) {
-            risks.push(Risk::SubnetOverlaps { subnet, network: network.name.to_string() });
+            let text = format!(
+                "No task can start on this network, because {subnet} overlaps a subnet of {}.",
+                network.name
+            );
+            warnings.push(Warning::caution(WarningId::SubnetOverlaps, text));
         }
         if let Some(node) = pool.hidden_node(&store.nodes().collect()) {
-            risks.push(Risk::SubnetHidesNode { subnet, node: node.hostname.to_string() });
+            let node = &node.hostname;
+            let text =
+                format!("Tasks on this network can't reach {node} or other hosts in {subnet}.");
+            warnings.push(Warning::caution(WarningId::SubnetHidesNode, text));
         }
     }
-    risks
+    warnings
 }
 
 /// Warns about each network that lacks addresses for the tasks that a change adds.
@@ -61,7 +68,7 @@ pub(in crate::plan) fn shortages(
     written: &[(&str, &Value)],
     new_networks: &[&Value],
     store: &Store,
-) -> Vec<Risk> {
+) -> Vec<Warning> {
     let shortage = |name: &str, existing: Option<&Network>, subnets: &[Subnet]| {
         let capacity = Subnet::total_capacity(subnets)?;
         let is_target = |attachment: &Value| {
@@ -80,8 +87,14 @@ pub(in crate::plan) fn shortages(
         let current = members.filter_map(|id| store.service(id));
         let kept = current.clone().filter(|s| written.iter().all(|(name, _)| **name != *s.name));
         let needed = addresses_needed(kept.chain(&planned), store);
-        (needed > capacity && needed > addresses_needed(current, store))
-            .then(|| Risk::SubnetTooSmall { network: name.to_owned(), needed, capacity })
+        if needed <= capacity || needed <= addresses_needed(current, store) {
+            return None;
+        }
+        let text = format!(
+            "Some tasks can't start, because network {name} has {capacity} addresses and needs at \
+             least {needed}. Use a larger subnet."
+        );
+        Some(Warning::caution(WarningId::SubnetTooSmall, text))
     };
     let mut existing: Vec<&Network> = store.networks().collect();
     existing.shared_sort_by_key(|network| &network.name);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::Value;
+use skep_base::text::name_list;
 use skep_cluster::{
     Mode, Service, Store, Task,
     scheduling::{is_skipped_by_updates, may_run, meets_constraints},
@@ -16,7 +17,7 @@ use super::{
 };
 use crate::plan::{
     object::{Document, Profile, Request, document::replicas},
-    risk::Risk,
+    risk::{Warning, WarningId},
 };
 
 /// A write of a service's spec.
@@ -104,7 +105,7 @@ impl<'a> SpecUpdate<'a> {
     }
 
     /// Returns a note if the rollout skips outdated tasks on paused nodes.
-    pub(super) fn paused_nodes_risk(self, service: &Service, store: &Store) -> Option<Risk> {
+    pub(super) fn paused_nodes_risk(self, service: &Service, store: &Store) -> Option<Warning> {
         if service.mode != Mode::Global || !self.replaces_tasks() {
             return None;
         }
@@ -114,8 +115,10 @@ impl<'a> SpecUpdate<'a> {
         let nodes = skipped.filter_map(|task| task.node.as_ref());
         let mut nodes = Vec::from_iter(nodes.map(|node| store.node_label(node)));
         nodes.sort_unstable();
-        let service = service.name.to_string();
-        (!nodes.is_empty()).then_some(Risk::PausedNodesKeepOldSpec { service, nodes })
+        (!nodes.is_empty()).then(|| {
+            let text = format!("{}: {}.", service.name, describe_paused_nodes(&nodes));
+            Warning::note(WarningId::PausedNodesKeepOldSpec, text).for_service(&service.name)
+        })
     }
 
     /// Returns the running tasks that compare to the new spec as `expected`.
@@ -193,4 +196,14 @@ impl<'a> SpecUpdate<'a> {
 /// the endpoint spec do (swarmkit `orchestrator/task.go`).
 pub(in crate::plan) fn replaces_tasks(document: &Document, after: &Value) -> bool {
     ["TaskTemplate", "EndpointSpec"].iter().any(|part| document.spec[part] != after[part])
+}
+
+/// Describes the paused `nodes` that an update of a global service skips.
+pub(crate) fn describe_paused_nodes(nodes: &[String]) -> String {
+    let names = name_list(nodes);
+    if nodes.len() == 1 {
+        format!("{names} is paused, and keeps the old spec until it is activated")
+    } else {
+        format!("{names} are paused, and keep the old spec until they are activated")
+    }
 }

@@ -1,6 +1,7 @@
 //! The mounts that tie a service to a node, and the warnings about them that are no losses.
 
 use serde_json::Value;
+use skep_base::text::name_list;
 use skep_cluster::{
     Mount, NodeId, Service, Store,
     scheduling::{may_run, may_run_image, meets_constraints},
@@ -9,7 +10,7 @@ use skep_cluster::{
 };
 
 use super::{SpecUpdate, specified::new_service};
-use crate::plan::risk::Risk;
+use crate::plan::risk::{Details, Fix, Warning, WarningId};
 pub(in crate::plan) use skep_cluster::scheduling::pin_constraint;
 
 /// Returns the volumes whose data stays behind if a task of `service` moves.
@@ -48,16 +49,18 @@ pub(super) fn recorded_node_note(
     service: &Service,
     updated: &Service,
     store: &Store,
-) -> Option<Risk> {
+) -> Option<Warning> {
     let node = updated.stopped_on()?;
     if service.stopped_on().is_some() || allowed_nodes(updated, store) <= 1 {
         return None;
     }
-    Some(Risk::DataNodeRecorded {
-        service: service.name.to_string(),
-        volume: movable_volumes(updated).next()?.source.to_string(),
-        node: store.node_label(&node),
-    })
+    let text = format!(
+        "The volume {} is on {}. A start pins {} to that node.",
+        movable_volumes(updated).next()?.source,
+        store.node_label(&node),
+        service.name
+    );
+    Some(Warning::note(WarningId::DataNodeRecorded, text).for_service(&service.name))
 }
 
 /// Returns a warning if a stopped service starts, and none of its nodes has its volume any more.
@@ -66,7 +69,7 @@ pub(super) fn missing_volume_risk(
     service: &Service,
     updated: &Service,
     store: &Store,
-) -> Option<Risk> {
+) -> Option<Warning> {
     let has_run = is_stopped_spec(&update.document.spec) || service.previous_replicas() > Some(0);
     let nodes = Vec::from_iter(store.nodes().filter(|node| may_run_image(updated, node)));
     if !has_run || !matches!(update.replicas(), (Some(0), Some(1..))) || nodes.is_empty() {
@@ -80,13 +83,18 @@ pub(super) fn missing_volume_risk(
         !updated.discards(&volume.target)
             && copies.all(|copy| copy.is_some_and(|copy| copy.is_missing(store)))
     })?;
-    Some(Risk::VolumeGone { service: service.name.to_string(), volume: missing.source.to_string() })
+    let text = format!(
+        "{} starts empty, because its node lacks the volume {}. Pin it to a node that has the \
+         data ('skep volume ls'), or restore a backup first.",
+        service.name, missing.source
+    );
+    Some(Warning::caution(WarningId::VolumeGone, text).for_service(&service.name))
 }
 
 /// Warns about each service that gets to share a local volume with a service that may run on
 /// another node. `written` has the name and the new spec of each service, which is null
 /// for a removal.
-pub(in crate::plan) fn split_risks(written: &[(&str, &Value)], store: &Store) -> Vec<Risk> {
+pub(in crate::plan) fn split_risks(written: &[(&str, &Value)], store: &Store) -> Vec<Warning> {
     let is_written = |service: &Service| written.iter().any(|(name, _)| *name == &*service.name);
     let to_service = |(name, spec): &(&str, &Value)| {
         let id = store.service_by_name(name).map_or("", |service| service.id.as_str());
@@ -97,7 +105,7 @@ pub(in crate::plan) fn split_risks(written: &[(&str, &Value)], store: &Store) ->
     let before = split_volumes(store.services(), store);
     let after = store.services().filter(|service| !is_written(service)).chain(&updated);
 
-    let mut risks = Vec::new();
+    let mut warnings = Vec::new();
     for split in split_volumes(after, store) {
         let old = before.iter().filter(|old| old.name == split.name).flat_map(|old| &old.services);
         if split.services.iter().all(|new| old.clone().any(|old| old.id == new.id)) {
@@ -107,15 +115,28 @@ pub(in crate::plan) fn split_risks(written: &[(&str, &Value)], store: &Store) ->
         let pin = split.meeting_node(store).map(|node| pin_constraint(node, store));
         for service in split.services.iter().filter(|service| is_written(service)) {
             let others = split.services.iter().filter(|other| other.name != service.name);
-            risks.push(Risk::VolumeSplit {
-                service: service.name.to_string(),
-                volume: split.name.to_owned(),
-                others: others.map(|other| other.name.to_string()).collect(),
-                pin: if allowed_nodes(service, store) > 1 { pin.clone() } else { None },
-            });
+            let others = name_list(others.map(|other| &other.name));
+            let pin = if allowed_nodes(service, store) > 1 { pin.clone() } else { None };
+            warnings.push(split_warning(&service.name, &others, split.name, pin));
         }
     }
-    risks
+    warnings
+}
+
+/// `pin` is the constraint that would keep `service` with the `others`, if there is one.
+fn split_warning(service: &str, others: &str, volume: &str, pin: Option<String>) -> Warning {
+    let advice = match &pin {
+        Some(pin) => format!("Pin {service} with {pin}."),
+        None => "Pin them to one node.".to_owned(),
+    };
+    let text = format!(
+        "{service} and {others} get separate copies of the local volume {volume} on different \
+         nodes. {advice}"
+    );
+    Warning::caution(WarningId::VolumeSplit, text)
+        .for_service(service)
+        .with_fix(Fix::Pin, pin)
+        .with_details(Details::SplitVolume(volume.to_owned()))
 }
 
 /// Counts the nodes that meet the service's constraints, whether or not they are available now.

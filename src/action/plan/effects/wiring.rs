@@ -6,22 +6,22 @@ use std::{
 };
 
 use serde_json::Value;
-use skep_base::sort::SharedSort;
+use skep_base::{sort::SharedSort, text::name_list};
 use skep_cluster::{
     Mode, NetworkId, Node, Port, PublishMode, STACK_LABEL, Service, ServiceId, Store, Timestamp,
     hosts::NodeQuery,
     scheduling::may_run,
     spec::items,
     wiring::{
-        ContainerWiring, Effect, Fault, FaultKind, FaultStage, NetworkFacts, Protocol, Request,
-        Route, Router, Topology, Wiring,
+        Affected, ContainerWiring, Effect, Fault, FaultKind, FaultStage, NetworkFacts, Protocol,
+        Request, Route, Router, Topology, Wiring,
     },
 };
 
 use super::specified::with_spec;
 use crate::plan::{
     object::document::replicas,
-    risk::{NewFault, Risk},
+    risk::{Consequence, Details, Warning, WarningId},
 };
 
 /// The parts of a change that can affect routes and dependencies.
@@ -42,7 +42,7 @@ pub(in crate::plan) struct WiringChange<'a> {
 impl WiringChange<'_> {
     /// Compares the wiring of the cluster as it would be with the current one.
     /// The sockets that the result depends on are added to `query`.
-    pub fn risks(&self, store: &Store, query: &mut NodeQuery) -> Vec<Risk> {
+    pub fn warnings(&self, store: &Store, query: &mut NodeQuery) -> Vec<Warning> {
         if self.services.is_empty() {
             return Vec::new();
         }
@@ -75,8 +75,8 @@ impl WiringChange<'_> {
         faults.extend(planned.iter().flat_map(|service| proxy_faults(service, store)));
         faults.extend(dependency_faults(before, &after, &topology, &down));
 
-        let affected = store.affected_by(down).map(Risk::Affects);
-        faults.into_iter().map(|fault| Risk::Miswired(fault.into())).chain(affected).collect()
+        let affected = store.affected_by(down).map(affected_warning);
+        faults.into_iter().map(NewFault::into_warning).chain(affected).collect()
     }
 
     /// Returns the current topology with the networks that the new specs may refer to.
@@ -404,4 +404,59 @@ fn dependency_faults(
     }
     faults.shared_sort_by(|a, b| a.fault.service_name.cmp(&b.fault.service_name));
     faults
+}
+
+/// A fault that a change introduces.
+struct NewFault {
+    fault: Fault,
+    /// The addresses of the routes that have the fault. Empty for other faults.
+    sites: Vec<String>,
+    /// True if the fault breaks a route or a connection that works now.
+    is_regression: bool,
+}
+
+impl NewFault {
+    fn into_warning(self) -> Warning {
+        let text = format!("{}: {}. {}", self.consequence(), self.fault.cause(), self.fault.fix());
+        let warning = if self.is_regression {
+            Warning::danger(WarningId::Miswired, text).causing(Consequence::BrokenRoute)
+        } else {
+            Warning::caution(WarningId::Miswired, text)
+        };
+        warning
+            .affecting(vec![self.fault.service_name.to_string()])
+            .with_details(Details::Fault(self.fault.id()))
+    }
+
+    /// Describes what users will notice, in a clause that starts the message.
+    fn consequence(&self) -> String {
+        let sites = name_list(&self.sites);
+        let effect = self.fault.effect;
+        let stage = self.fault.stage();
+        if matches!(stage, FaultStage::Name) {
+            return "Connections may reach the wrong service".into();
+        }
+
+        if sites.is_empty() {
+            return match (stage, effect) {
+                (FaultStage::Proxy, Effect::Degraded) => "Routes may be lost".into(),
+                (FaultStage::Proxy, _) => "No route will work".into(),
+                _ => "Connections will fail".into(),
+            };
+        }
+
+        if effect != Effect::Down {
+            format!("{sites} will be unreliable")
+        } else if self.is_regression {
+            format!("Takes {sites} down")
+        } else {
+            format!("{sites} will not work")
+        }
+    }
+}
+
+/// Names the sites and clients that depend on the services that go down.
+pub(super) fn affected_warning(affected: Affected) -> Warning {
+    let text = format!("The downtime affects {affected}.");
+    Warning::caution(WarningId::Affects, text).causing(Consequence::Downtime)
 }

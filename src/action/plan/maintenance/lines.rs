@@ -14,22 +14,22 @@ use super::{
 };
 use crate::plan::{
     effects::Uptime,
-    review::{OutlineLine, PlanOutline, RowChange, ServiceRow, Suggestion, outline::sort_rows},
-    risk::{Notation, Severity, Warning, notices},
+    review::{OutlineLine, PlanOutline, RowChange, ServiceRow, outline::sort_rows},
+    risk::{Notation, Severity, Suggestion, notices},
 };
 
 impl MaintenancePlan {
     pub fn outline(&self, store: &Store) -> PlanOutline {
         let mut outline = PlanOutline {
-            warnings: self.warnings(store),
-            losses: self.risks.iter().filter_map(|risk| risk.loss(Notation::Other)).collect(),
+            warnings: self.notices(store),
+            losses: self.warnings.iter().filter_map(|w| w.loss(Notation::Other)).collect(),
             not_checked: self.query.describe_gaps(store),
-            suggestion: Suggestion::find(&self.risks),
+            suggestion: Suggestion::find(&self.warnings),
             confirm: (!self.is_empty()).then(|| self.confirm.clone()),
             confirm_name: Some(self.confirm_name.clone()),
             ..PlanOutline::new(&self.title, &self.summary())
         };
-        outline.set_table(self.service_rows(store), &Vec::from_iter(&self.risks), store);
+        outline.set_table(self.service_rows(store), &Vec::from_iter(&self.warnings), store);
         if outline.services.is_empty() {
             outline.changes = self.lines(store);
         } else {
@@ -66,8 +66,8 @@ impl MaintenancePlan {
                 }
                 Treatment::Skipped(_) => return None,
             };
-            let own = self.risks.iter().filter(|risk| risk.service() == Some(&outline.name));
-            own.for_each(|risk| row.add_risk(risk));
+            let own = self.warnings.iter().filter(|w| w.service.as_ref() == Some(&outline.name));
+            own.for_each(|warning| row.add_warning(warning));
             Some(row)
         };
         let is_resumed = |outline: &ServiceOutline| outline.treatment == Treatment::Resumed;
@@ -114,8 +114,8 @@ impl MaintenancePlan {
     }
 
     /// Returns the warnings and notes, most severe first.
-    fn warnings(&self, store: &Store) -> Vec<(Severity, String)> {
-        let mut warnings = notices(self.risks.iter().cloned().map(Warning::from));
+    fn notices(&self, store: &Store) -> Vec<(Severity, String)> {
+        let mut warnings = notices(&self.warnings);
         let mut notes = Vec::new();
         if self.is_resumed {
             notes.push("Make sure that no other skep is still working on this.".to_owned());

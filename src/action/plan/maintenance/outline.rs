@@ -15,11 +15,8 @@ use crate::plan::{
     change::{Change, MaintenanceWrite, Plan, operation::predict_drain},
     effects::assess_handover,
     object::Document,
-    review::{
-        ApprovalError, Approved, ConfirmMode, Confirmation,
-        churn::{Churn, warning_keys},
-    },
-    risk::{Risk, Severity, Warning},
+    review::{ApprovalError, Approved, ConfirmMode, Confirmation, churn::Churn},
+    risk::{Severity, Warning},
 };
 
 /// The reason why an operation can't be planned.
@@ -127,8 +124,8 @@ pub struct MaintenancePlan {
     /// For a rebalance, each node's number of tasks before and after.
     pub nodes: Vec<(NodeId, u64, u64)>,
     /// The risks of a drain that starting replacements first doesn't avoid, most severe first.
-    pub risks: Vec<Risk>,
-    /// The lookups on the nodes that the risks depend on.
+    pub warnings: Vec<Warning>,
+    /// The lookups on the nodes that the warnings depend on.
     pub query: NodeQuery,
     pub confirm: ConfirmMode,
 }
@@ -168,7 +165,7 @@ impl MaintenancePlan {
             services: marked.map(|(s, _)| ServiceOutline::new(s, Treatment::Resumed)).collect(),
             goal: Goal { operation, direction, handovers: Vec::new(), evicted: Vec::new() },
             nodes: Vec::new(),
-            risks: Vec::new(),
+            warnings: Vec::new(),
             query: NodeQuery::default(),
             confirm: ConfirmMode::Yes,
         })
@@ -208,7 +205,7 @@ impl MaintenancePlan {
         if prediction.is_dangerous() {
             plan.require_typed_confirmation();
         }
-        plan.risks = prediction.risks;
+        plan.warnings = prediction.warnings;
         plan.query = prediction.query;
         plan.assess_handovers(id, store);
         plan.churn = Churn::observe(plan.services.iter().map(|s| s.name.as_str()), store);
@@ -220,12 +217,12 @@ impl MaintenancePlan {
         for service in
             self.goal.handovers.iter().filter_map(|planned| store.service(&planned.service))
         {
-            let (risks, query) = assess_handover(service, node, store);
-            self.risks.extend(risks);
+            let (warnings, query) = assess_handover(service, node, store);
+            self.warnings.extend(warnings);
             self.query.merge(query);
         }
-        self.risks.shared_sort_by_key(|risk| Reverse(risk.severity()));
-        if self.risks.iter().any(|risk| risk.severity() == Severity::Danger) {
+        self.warnings.shared_sort_by_key(|warning| Reverse(warning.severity));
+        if self.warnings.iter().any(|warning| warning.severity == Severity::Danger) {
             self.require_typed_confirmation();
         }
     }
@@ -301,14 +298,10 @@ impl MaintenancePlan {
                 _ => false,
             }
         };
-        let seen = warning_keys(&self.risk_warnings()).collect();
+        let seen = self.warnings.iter().flat_map(Warning::keys).collect();
         later.services.iter().any(is_worse)
             || excused.finds_stricter_confirmation(&self.confirm, &later.confirm)
-            || excused.finds_new_warning(&seen, &later.risk_warnings(), None)
-    }
-
-    fn risk_warnings(&self) -> Vec<Warning> {
-        self.risks.iter().cloned().map(Warning::from).collect()
+            || excused.finds_new_warning(&seen, &later.warnings, None)
     }
 
     /// Returns true if there is nothing to write.

@@ -7,7 +7,7 @@ use skep_cluster::{
 };
 
 use super::{MaintenancePlan, Obstacle, PlannedHandover, ServiceOutline, Treatment};
-use crate::plan::{effects::assess_handover, risk::Risk};
+use crate::plan::{effects::assess_handover, risk::Details};
 
 type Move<'s> = (&'s Service, Rebalancing);
 
@@ -23,12 +23,12 @@ fn find_obstacle(service: &Service, store: &Store) -> (Option<Obstacle>, NodeQue
     let Some(node) = running.find_map(|task| task.node.as_ref()).filter(|_| own.is_none()) else {
         return (own, NodeQuery::default());
     };
-    let (risks, query) = assess_handover(service, node, store);
-    let obstacle = risks.into_iter().find_map(|risk| match risk {
-        Risk::DataLeft(loss) if !loss.is_move() => {
+    let (warnings, query) = assess_handover(service, node, store);
+    let obstacle = warnings.into_iter().find_map(|warning| match warning.details? {
+        Details::DataLoss(loss) if !loss.is_move() => {
             Some(Obstacle::AnonymousVolume(loss.paths.join(", ").into()))
         }
-        Risk::ImageUnavailable { nodes, .. } => Some(Obstacle::ImageMissing(nodes)),
+        Details::MissingImage(missing) => Some(Obstacle::ImageMissing(missing.nodes)),
         _ => None,
     });
     (obstacle, query)

@@ -8,7 +8,7 @@ use std::{
 use skep_cluster::{Availability, NodeId, Service, Store, Task};
 
 use super::ConfirmMode;
-use crate::plan::risk::{Risk, Severity, Warning, WarningKey};
+use crate::plan::risk::{Warning, WarningId, WarningKey};
 
 /// How long a service counts as restarting after one of its tasks has exited by itself.
 const RESTART_WINDOW: Duration = Duration::from_secs(2 * 60);
@@ -79,9 +79,9 @@ impl Excused<'_> {
         subject: Option<&str>,
     ) -> bool {
         // The clients of a service are affected only while that service has tasks to lose.
-        let is_derived = |risk: &Risk| !self.0.is_empty() && matches!(risk, Risk::Affects(_));
-        let warnings = later.iter().filter(|warning| !is_derived(&warning.risk));
-        warning_keys(warnings).any(|key| !seen.contains(&key) && !self.explains(&key, subject))
+        let is_derived = |warning: &Warning| !self.0.is_empty() && warning.id == WarningId::Affects;
+        let mut keys = later.iter().filter(|warning| !is_derived(warning)).flat_map(Warning::keys);
+        keys.any(|key| !seen.contains(&key) && !self.explains(&key, subject))
     }
 
     /// Returns true if a plan that took a `y` now needs a typed name. The reason is unknown here,
@@ -89,14 +89,6 @@ impl Excused<'_> {
     pub fn finds_stricter_confirmation(&self, shown: &ConfirmMode, later: &ConfirmMode) -> bool {
         self.0.is_empty() && *shown == ConfirmMode::Yes && *later != ConfirmMode::Yes
     }
-}
-
-/// Returns the keys of `warnings`, without those of notes.
-pub(in crate::plan) fn warning_keys<'w>(
-    warnings: impl IntoIterator<Item = &'w Warning>,
-) -> impl Iterator<Item = WarningKey> {
-    let warnings = warnings.into_iter().filter(|warning| warning.severity() > Severity::Note);
-    warnings.flat_map(Warning::keys)
 }
 
 /// Smaller differences are ignored, because tasks come and go in any cluster.

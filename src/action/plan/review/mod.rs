@@ -9,7 +9,7 @@ pub use self::{
     approval::{ApprovalError, Approved, ConfirmMode, Confirmation},
     outline::{
         ChangeKind, Headline, Level, MAX_LINES_PER_ROW, ObjectChange, OutlineLine, PlanOutline,
-        Reverted, RowChange, RowName, ServiceRow, StackAction, StackScope, Suggestion, Table,
-        TableLine, Tone, Verdict,
+        Reverted, RowChange, RowName, ServiceRow, StackAction, StackScope, Table, TableLine, Tone,
+        Verdict,
     },
 };

@@ -1,7 +1,26 @@
-//! The ways to avoid a loss, in the notation that the user can paste.
+//! The ways to avoid what a warning describes: edits, operations, and text that the user can paste.
 
 use skep_base::text::shell_quote;
 use skep_cluster::Mount;
+
+/// A kind of edit that removes the cause of a warning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fix {
+    /// Adds a constraint that keeps the service on the node with its data or its image.
+    Pin,
+    /// Changes the update order to stop-first.
+    StopFirst,
+    /// Names the earlier build by its image ID.
+    EarlierBuild,
+}
+
+/// An operation that removes the cause of a warning.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Suggestion {
+    /// Moves the service with this name together with its data.
+    Move(String),
+    CopyImage(String),
+}
 
 /// One way to avoid a loss, or one step of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -129,6 +148,18 @@ impl Addition {
                 format!("--mount-add {}", shell_quote(&fields))
             }
         }
+    }
+}
+
+/// Returns the clause that follows the advice to copy an image. A copy has no digest.
+pub(in crate::plan) fn unpin_advice(service: &str, tag: &str, has_digest: bool) -> String {
+    if has_digest {
+        format!(
+            ", and unpin the digest with 'skep service update {service} --no-resolve-image --image \
+             {tag}'"
+        )
+    } else {
+        String::new()
     }
 }
 

@@ -1,9 +1,9 @@
 //! The side effects that `--yes` doesn't confirm.
 
-use skep_base::text::{format_duration_exact, name_list};
+use skep_base::text::name_list;
 use skep_cluster::spec::clean_path;
 
-use super::{Advice, Notation, Risk, Severity};
+use super::{Advice, Consequence, Details, Fix, Notation, Suggestion, Warning, WarningId};
 
 /// A side effect that loses data, may leave it behind, runs a second writer on it or opens access.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +23,6 @@ pub struct DataLoss {
     pub paths: Vec<String>,
     /// Where the data is stored, such as `the volume data`.
     pub places: Vec<String>,
-    pub advice: Vec<Advice>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,10 +49,26 @@ impl Loss {
 }
 
 impl DataLoss {
-    pub(super) fn harm(&self) -> String {
+    pub(in crate::plan) fn into_warning(self, advice: Vec<Advice>) -> Warning {
+        let id = WarningId::DataLeft;
+        let warning = match self.cause {
+            LossCause::ScaledDown | LossCause::NotPinnedYet => Warning::caution(id, self.harm()),
+            LossCause::Anonymous | LossCause::Unmounted | LossCause::MayMove | LossCause::Moves => {
+                Warning::danger(id, self.harm()).causing(Consequence::DataLoss).counting_as_loss()
+            }
+        };
+        let warning = match advice.first() {
+            Some(Advice::Pin(pin)) => warning.with_fix(Fix::Pin, Some(pin.clone())),
+            Some(Advice::Move(_)) => warning.suggesting(Suggestion::Move(self.service.clone())),
+            _ => warning,
+        };
+        warning.for_service(&self.service).with_advice(advice).with_details(Details::DataLoss(self))
+    }
+
+    fn harm(&self) -> String {
         let service = &self.service;
-        let paths = name_list(self.paths.iter().map(String::as_str));
-        let places = name_list(self.places.iter().map(String::as_str));
+        let paths = name_list(&self.paths);
+        let places = name_list(&self.places);
         match self.cause {
             LossCause::Anonymous | LossCause::ScaledDown => {
                 format!("{service} loses its data in {paths}, where each task gets a new volume.")
@@ -80,73 +95,46 @@ impl DataLoss {
     }
 }
 
-impl Risk {
-    /// Returns the harm and the ways to avoid it, for the risks that keep the two apart.
-    pub(super) fn harm_and_advice(&self) -> Option<(String, &[Advice])> {
-        match self {
-            Self::DataLeft(loss) => Some((loss.harm(), &loss.advice)),
-            Self::SecondServer { service, other, mount, advice } => Some((
-                format!("{service} and {other} may write to {mount} at once and corrupt it."),
-                advice,
-            )),
-            Self::CopiesOverlap { service, mount, advice, .. } => {
-                let consequence = match mount {
-                    Some(path) if path.starts_with('/') => {
-                        format!("write to {path} at once and corrupt it")
-                    }
-                    Some(volume) => format!("write to the volume {volume} at once and corrupt it"),
-                    None => "run at once, despite skep.overlap=never".to_owned(),
-                };
-                Some((format!("Two copies of {service} may {consequence}."), advice))
-            }
-            _ => None,
+impl Warning {
+    /// Makes the warning a [`Loss`], whose message is the text so far.
+    pub(crate) fn counting_as_loss(self) -> Self {
+        Self { harm: Some(self.text.clone()), ..self }
+    }
+
+    /// Sets the ways to avoid the harm, and appends the first one to the text.
+    pub(in crate::plan) fn with_advice(mut self, advice: Vec<Advice>) -> Self {
+        if let Some(best) = advice.first() {
+            self.text = format!("{} {}", self.text, best.summary());
         }
+        Self { advice, ..self }
     }
 
-    /// Returns the ways to avoid a risk to data, the best first.
-    pub fn advice(&self) -> &[Advice] {
-        self.harm_and_advice().map_or(&[], |(_, advice)| advice)
-    }
-
-    /// Returns the loss that this risk stands for, unless the user has asked for its cause.
+    /// Returns the loss that this warning stands for, unless the user has asked for its cause.
     pub(in crate::plan) fn loss(&self, notation: Notation) -> Option<Loss> {
-        if self.severity() != Severity::Danger {
-            return None;
-        }
-        if matches!(self, Self::LoginNotStored { .. }) {
-            return Some(Loss::new(self.to_string()));
-        }
-
-        let (message, advice) = self.harm_and_advice()?;
-        let service = self.service()?;
-        let advice = advice.iter().map(|advice| advice.line(service, notation)).collect();
+        let message = self.harm.clone()?;
+        let service = self.service.as_deref().unwrap_or_default();
+        let advice = self.advice.iter().map(|advice| advice.line(service, notation)).collect();
         Some(Loss { message, advice })
     }
 
-    /// Returns the loss that results if skep doesn't wait for a service to stop.
-    pub(in crate::plan) fn loss_if_detached(&self) -> Option<Loss> {
-        let Self::StopsFirst { service, grace } = self else { return None };
-        let message = format!(
-            "Two copies of {service} may write to its data at once, because it has {} to stop and \
-             Swarm waits only a minute.",
-            format_duration_exact(*grace)
-        );
-        Some(Loss { message, advice: vec!["Omit --detach, so that skep can wait for it.".into()] })
+    pub fn data_loss(&self) -> Option<&DataLoss> {
+        if let Some(Details::DataLoss(loss)) = &self.details { Some(loss) } else { None }
     }
 
-    /// Returns true if the risk is part of a stop, a removal or a scale to 0.
+    /// Returns true for a risk to data that is part of a stop, a removal or a scale to 0.
     pub(in crate::plan) fn follows_from_stopping(&self) -> bool {
-        !matches!(self, Self::DataLeft(loss) if loss.cause == LossCause::Unmounted)
+        self.is_about_data()
+            && self.data_loss().is_none_or(|loss| loss.cause != LossCause::Unmounted)
     }
 
-    /// Returns true if removing the mounts at `targets` is the only cause of this risk.
+    /// Returns true if removing the mounts at `targets` is the only cause of this warning.
     pub(in crate::plan) fn follows_from_unmounting(&self, targets: &[String]) -> bool {
         let is_unmounted = |path: &String| targets.iter().any(|target| clean_path(target) == *path);
-        matches!(self, Self::DataLeft(loss) if !loss.is_move() && loss.paths.iter().all(is_unmounted))
+        self.data_loss().is_some_and(|loss| !loss.is_move() && loss.paths.iter().all(is_unmounted))
     }
 
     /// Returns true for a risk to the data of a service.
     pub(in crate::plan) fn is_about_data(&self) -> bool {
-        self.harm_and_advice().is_some()
+        matches!(self.id, WarningId::DataLeft | WarningId::SecondServer | WarningId::CopiesOverlap)
     }
 }

@@ -8,52 +8,62 @@ use skep_cluster::{
     scheduling::{CapacityLimit, Constraint, PlacementCapacity},
 };
 
+use super::{Warning, WarningId};
+
 /// One reason why the scheduler can place only some of a service's tasks.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Shortage {
-    pub limit: CapacityLimit,
+pub(in crate::plan) struct Shortage<'a> {
+    limit: &'a CapacityLimit,
     /// The number of tasks that this limit allows.
-    pub fitting: u64,
+    fitting: u64,
     /// The number of tasks that need a node.
-    pub desired: u64,
+    desired: u64,
     /// The number of nodes that meet the constraints.
-    pub nodes: u64,
+    nodes: u64,
     /// The service with its new placement settings.
-    service: Box<Service>,
+    service: &'a Service,
 }
 
 /// Returns one shortage for each limit in `room`.
-pub(in crate::plan) fn shortages(
-    room: &PlacementCapacity,
-    service: &Service,
-) -> impl Iterator<Item = Shortage> {
+pub(in crate::plan) fn shortages<'a>(
+    room: &'a PlacementCapacity,
+    service: &'a Service,
+) -> impl Iterator<Item = Shortage<'a>> {
     room.limits.iter().map(|(limit, fitting)| Shortage {
-        limit: limit.clone(),
+        limit,
         fitting: *fitting,
         desired: room.desired,
         nodes: room.nodes,
-        service: Box::new(service.clone()),
+        service,
     })
 }
 
-impl Shortage {
-    pub(in crate::plan) fn consequence(&self) -> String {
-        match self.fitting {
-            0 if self.service.mode.is_global() && self.limit == CapacityLimit::Nodes => {
+impl Shortage<'_> {
+    /// Warns that some tasks will find no node.
+    pub fn unschedulable(self) -> Warning {
+        let consequence = match self.fitting {
+            0 if self.service.mode.is_global() && *self.limit == CapacityLimit::Nodes => {
                 "The service will run nowhere".into()
             }
             0 => "New tasks will stay pending".into(),
             fitting => format!("Only {fitting} of {} tasks can run", self.desired),
-        }
+        };
+        let text = format!("{consequence}: {self}.");
+        Warning::caution(WarningId::Unschedulable, text).about(&self.service.name)
+    }
+
+    /// Warns that a start-first update can't place new tasks while the old ones run.
+    pub fn blocks_start_first(self) -> Warning {
+        let text = format!("With start-first, no new task fits next to the old ones: {self}.");
+        Warning::caution(WarningId::NoCapacityForStartFirst, text).about(&self.service.name)
     }
 }
 
 /// Formats the cause as a clause, such as `host port 80 is free on 1 of 3 nodes`.
-impl fmt::Display for Shortage {
+impl fmt::Display for Shortage<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { fitting, nodes, service, .. } = self;
         let eligible_nodes = pluralize(*nodes, "eligible node", "eligible nodes");
-        match &self.limit {
+        match self.limit {
             CapacityLimit::Nodes if service.constraints.is_empty() => {
                 f.write_str("no node is ready and active")
             }

@@ -4,11 +4,16 @@
 use std::time::Duration;
 
 use serde_json::Value;
+use skep_base::text::format_duration_exact;
 use skep_cluster::ServiceId;
 
-use super::{StackChange, StackPlan, StackWarning, WriteTarget};
+use super::{StackChange, StackPlan, WriteTarget};
 use crate::{
-    plan::{object::policy::canary_duration, review::StackAction},
+    plan::{
+        object::policy::canary_duration,
+        review::StackAction,
+        risk::{Warning, WarningId},
+    },
     spec::StackObject,
 };
 
@@ -40,23 +45,33 @@ impl StackPlan {
     }
 
     /// Returns the notes that explain how the canary rollout of the stack behaves.
-    pub(in crate::plan) fn canary_notes(&self, watch: Duration) -> Vec<StackWarning> {
+    pub(in crate::plan) fn canary_notes(&self, watch: Duration) -> Vec<Warning> {
         if !self.supports_canary() {
-            return vec![StackWarning::NoCanary];
+            let text = "No service in this deploy can have a canary.";
+            return vec![Warning::caution(WarningId::NoCanary, text)];
         }
         let tasks =
             self.changes.iter().filter(|c| c.original_policy.is_some()).map(|c| c.desired_tasks);
         let total = canary_duration(tasks.max().unwrap_or_default(), watch);
+        let schedule = format!(
+            "Swarm updates one task every {0}, and watches the last for an extra {0} ({1} in \
+             total). A leader change or another update skips the wait.",
+            format_duration_exact(watch),
+            format_duration_exact(total)
+        );
+        let rollback = "A failing service rolls back while the others continue. You can undo the whole deploy.";
+        let policy = "Services keep the canary policy until you restore their own.";
         let mut warnings = vec![
-            StackWarning::CanaryContinues { watch, total },
-            StackWarning::CanaryRollsBackAlone,
-            StackWarning::CanaryPolicyRemains,
+            Warning::note(WarningId::CanaryContinues, schedule),
+            Warning::note(WarningId::CanaryRollsBackAlone, rollback),
+            Warning::note(WarningId::CanaryPolicyRemains, policy),
         ];
         let is_new =
             |c: &&StackChange| c.kind == StackObject::Service && c.action == StackAction::Create;
         let new: Vec<String> = self.changes.iter().filter(is_new).map(|c| c.name.clone()).collect();
         if !new.is_empty() {
-            warnings.push(StackWarning::CanaryExcludesNew(new));
+            let text = format!("New services start all tasks at once: {}", new.join(", "));
+            warnings.push(Warning::caution(WarningId::CanaryExcludesNew, text));
         }
         warnings
     }

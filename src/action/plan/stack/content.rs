@@ -11,10 +11,10 @@ use skep_cluster::{
 };
 
 use super::{
-    KnownObjects, RecordedWrite, Recording, StackChange, StackWarning, Unmet, WriteTarget,
+    KnownObjects, RecordedWrite, Recording, StackChange, WriteTarget,
     rotate::{
-        existing_target, family_of, find_version, may_belong_to, referenced_ids,
-        replace_references_in, set_family, version_name,
+        breaks_docker_deploy, existing_target, family_of, find_version, may_belong_to,
+        referenced_ids, replace_references_in, rotation_note, set_family, version_name,
     },
     scheduled::{can_wait_at_zero, has_run_in_progress, is_scheduled},
     secret_hashes::mark_as_successor,
@@ -23,6 +23,7 @@ use crate::{
     plan::{
         object::{Document, command::update_command, id_of, name_of},
         review::StackAction,
+        risk::{Warning, WarningId},
     },
     spec::{
         DiffLine, StackObject, mask_text, text_diff,
@@ -241,9 +242,7 @@ impl Recording {
                 mark_as_successor(&mut spec, family, objects);
             }
             self.push(kind, WriteTarget::New(PLACEHOLDER_ID.into()), spec);
-            let old_name = name_of(old).to_owned();
-            let new_name = name.clone();
-            self.warnings.push(StackWarning::Rotated { kind, name: old_name, new_name });
+            self.warnings.push(rotation_note(kind, name_of(old), &name));
             return Ok((PLACEHOLDER_ID.into(), name));
         };
         // The content of a secret can't be read, so the engine compares it during the first write.
@@ -277,8 +276,12 @@ impl Recording {
         for service in permanent_services(objects) {
             let mut used = referenced_ids(&service["Spec"], kind);
             for version in uncertain.iter().filter(|object| used.contains(&id_of(object))) {
-                let [service, version] = [service, *version].map(|o| name_of(o).to_owned());
-                self.warnings.push(StackWarning::UncertainVersion { service, version });
+                let text = format!(
+                    "{} keeps {}, which may be unrelated. Rotate that version by name.",
+                    name_of(service),
+                    name_of(version)
+                );
+                self.warnings.push(Warning::caution(WarningId::UncertainVersion, text));
             }
             used.retain(|id| versions.iter().any(|version| id_of(version) == *id));
             let replaced = match (used.as_slice(), named) {
@@ -287,8 +290,11 @@ impl Recording {
                 // A service may use two versions on purpose, such as an old key and a new one.
                 (several, Some(named)) if several.contains(&named) => named,
                 _ => {
-                    let service = name_of(service).to_owned();
-                    self.warnings.push(StackWarning::UsesSeveralVersions { service });
+                    let text = format!(
+                        "Skips {}, which uses several versions. Rotate one of them by name.",
+                        name_of(service)
+                    );
+                    self.warnings.push(Warning::caution(WarningId::UsesSeveralVersions, text));
                     continue;
                 }
             };
@@ -303,13 +309,18 @@ impl Recording {
         if updates_stack && new_name != family {
             let is_in_stack = |version: &&Value| version["Spec"]["Labels"][STACK_LABEL].is_string();
             self.warnings.push(if versions.iter().any(is_in_stack) {
-                StackWarning::BreaksDockerDeploy
+                breaks_docker_deploy()
             } else {
-                StackWarning::DeployRevertsRotation { kind, new_name: new_name.clone() }
+                let is_secret = kind == StackObject::Secret;
+                let deploy = if is_secret { "`docker stack deploy`" } else { "The next deploy" };
+                let text =
+                    format!("{deploy} reverts this unless the Compose file names {new_name}.");
+                Warning::caution(WarningId::DeployRevertsRotation, text)
             });
         }
         if users == 0 {
-            self.warnings.push(StackWarning::NoServiceToRotate);
+            self.warnings
+                .push(Warning::caution(WarningId::NoServiceToRotate, "No service is updated."));
         }
     }
 }
@@ -320,27 +331,38 @@ pub(super) fn skipped_rerun(
     write: &RecordedWrite,
     recording: &Recording,
     store: &Store,
-) -> Option<StackWarning> {
+) -> Option<Warning> {
     let (StackObject::Service, WriteTarget::Existing { id, .. }) = (write.kind, &write.target)
     else {
         return None;
     };
     let service = store.service(&id.as_str().into())?;
-    let name = service.name.to_string();
+    let name = &service.name;
     if !is_scheduled(service, store) {
         let would_rerun = service.mode.is_job() || store.has_finished(service);
-        return would_rerun.then_some(StackWarning::RotationSkipsRerun { service: name });
+        let text = format!(
+            "Skips {name}, because an update would run it again. It keeps the old version."
+        );
+        return would_rerun.then(|| Warning::caution(WarningId::RotationSkipsRerun, text));
     }
 
     let current = Document::from_service(recording.known_objects.by_id(write.kind, id)?).ok()?;
     if current.spec == write.body || can_wait_at_zero(service, store) {
         return None;
     }
-    Some(StackWarning::Unmet(Unmet::ScheduledService {
-        is_running: has_run_in_progress(service, store),
-        command: update_command(&current, &name, &write.body),
-        service: name,
-    }))
+    let command = update_command(&current, name, &write.body);
+    let text = if has_run_in_progress(service, store) {
+        format!(
+            "{name} keeps the old version, because it is running. Rotate again after the run, or \
+             restart it with: {command}"
+        )
+    } else {
+        format!(
+            "{name} keeps the old version, because an update would start a run. When a run is \
+             safe, use: {command}"
+        )
+    };
+    Some(Warning::caution(WarningId::ScheduledServiceKept, text).about(name))
 }
 
 /// Returns the version of the config `id` that services use, which is the one to edit. That is `id`
@@ -382,7 +404,7 @@ fn resolve_family<'o>(kind: StackObject, object: &'o Value, objects: &'o KnownOb
 /// config also gets a diff.
 pub(super) fn describe_content(change: &mut StackChange, recording: &Recording) {
     // The name of a reused secret already stands for its content.
-    change.warnings.retain(|warning| *warning != StackWarning::SecretNotCompared);
+    change.warnings.retain(|warning| warning.id != WarningId::SecretNotCompared);
     let content = Content::from_spec(&change.after);
     let has_newline = content.as_ref().is_some_and(Content::is_line_with_newline);
     let Some(Content(bytes)) = content.filter(|_| change.action == StackAction::Create) else {

@@ -8,6 +8,7 @@ use std::{collections::BTreeMap, num::NonZeroU32};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use ring::{hmac, pbkdf2};
 use serde_json::Value;
+use skep_base::text::pluralize;
 use skep_cluster::{
     RestartCondition, Service, Store,
     history::{IdleState, classify_idle_slots},
@@ -15,7 +16,7 @@ use skep_cluster::{
 };
 
 use super::{
-    Recording, StackPlan, StackWarning, WriteTarget,
+    Recording, StackPlan, WriteTarget,
     scheduled::{can_wait_at_zero, wait_at_zero},
 };
 use crate::{
@@ -23,6 +24,7 @@ use crate::{
         effects::reruns::count_outdated_in_unfinished_update,
         object::{Credentials, Document},
         review::StackAction,
+        risk::{Warning, WarningId},
     },
     spec::StackObject,
 };
@@ -114,16 +116,30 @@ pub(super) fn plan_refresh(plan: &mut StackPlan, recording: &Recording, store: &
         }
         if let Some(tasks) = count_outdated_in_unfinished_update(service, store) {
             change.restarts = Some(tasks);
-            change.warnings.push(StackWarning::RefreshResumesUpdate { tasks });
+            let text = format!(
+                "Refreshing the credentials resumes the unfinished update, which replaces {}.",
+                pluralize(tasks, "task", "tasks")
+            );
+            change.warnings.push(Warning::caution(WarningId::RefreshResumesUpdate, text));
         }
         change.refreshes_credentials = true;
         refreshed.push(change.name.clone());
     }
     if !refreshed.is_empty() {
-        plan.warnings.push(StackWarning::CredentialsRefreshed { services: refreshed });
+        let text = format!(
+            "Refreshes the registry credentials of {}. After this, `docker service rollback` won't \
+             restore the previous spec.",
+            refreshed.join(", ")
+        );
+        plan.warnings.push(Warning::note(WarningId::CredentialsRefreshed, text));
     }
     if !skipped.is_empty() {
-        plan.warnings.push(StackWarning::CredentialsSkipped { services: skipped });
+        let services = skipped.join(", ");
+        let text = format!(
+            "Skips the registry credentials of {services}. A refresh would rerun jobs and finished \
+             tasks."
+        );
+        plan.warnings.push(Warning::caution(WarningId::CredentialsSkipped, text).about(&services));
     }
 }
 

@@ -10,12 +10,18 @@ use skep_cluster::{
     spec::{items, plain_text, select, variables},
 };
 
-use super::{Recording, StackAction, StackChange, StackWarning};
-use crate::spec::{StackObject, mask_text};
+use super::{Recording, StackAction, StackChange};
+use crate::{
+    plan::risk::{Advice, Severity, Warning, WarningId},
+    spec::{StackObject, mask_text},
+};
 
 /// The Compose keys, other than variables and labels, whose text may hold a password.
 const FREE_TEXT_KEYS: [&str; 5] =
     ["command", "entrypoint", "healthcheck", "logging", "driver_opts"];
+
+const ALLOW_EMPTY_VALUE: &str = "If the value should be empty, write ${VAR:-} in the file.";
+const ALLOW_DEFAULT: &str = "If the default is intended, set the variable to it.";
 
 /// A part of a service that a Compose file sets.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,15 +66,6 @@ pub struct Fallback {
     pub neighbors: [Option<char>; 2],
 }
 
-/// The settings of one service whose running values give way to defaults. Holds names only.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DefaultedValue {
-    pub settings: Vec<String>,
-    pub variables: BTreeSet<String>,
-    /// True if one of the running values may be a password or a key.
-    pub replaces_secret: bool,
-}
-
 impl Fallback {
     /// Returns true if the default, rather than another edit, changes `setting` between two specs.
     fn changes(&self, setting: &ComposeSetting, before: &Value, after: &Value) -> bool {
@@ -98,15 +95,6 @@ impl Fallback {
             sides.all(|(found, expected)| found.is_none() || found == expected)
         })
     }
-}
-
-/// The settings of one service that lose all or a part of their values. Holds names only.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EmptiedValue {
-    pub settings: Vec<String>,
-    pub variables: BTreeSet<String>,
-    /// False if the settings only leave passwords empty, and had no value to lose.
-    pub is_lost: bool,
 }
 
 impl ComposeSetting {
@@ -199,37 +187,37 @@ impl fmt::Display for ComposeSetting {
     }
 }
 
-impl fmt::Display for EmptiedValue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let settings = name_list(self.settings.iter().map(String::as_str));
-        let variables = name_list(self.variables.iter().map(String::as_str));
-        let (verb, pronoun) =
-            if self.variables.len() == 1 { ("is", "it") } else { ("are", "them") };
-        let effect = if self.is_lost { "A value is lost from" } else { "A password is empty in" };
-        write!(
-            f,
-            "{effect} {settings}, because {variables} {verb} not set. Export {pronoun}, or pass \
-             --env-file."
-        )
-    }
+/// The settings of one service that unset variables change. Holds names only.
+#[derive(Default)]
+struct AffectedSettings {
+    settings: Vec<String>,
+    variables: BTreeSet<String>,
 }
 
-impl fmt::Display for DefaultedValue {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let settings = name_list(self.settings.iter().map(String::as_str));
-        let variables = name_list(self.variables.iter().map(String::as_str));
+impl AffectedSettings {
+    fn add<'v>(&mut self, setting: &ComposeSetting, variables: impl Iterator<Item = &'v String>) {
+        self.settings.push(setting.to_string());
+        self.variables.extend(variables.cloned());
+    }
+
+    /// Returns a warning that starts with `effect`, or `None` if no setting is affected.
+    fn warning(&self, severity: Severity, id: WarningId, effect: &str) -> Option<Warning> {
+        if self.settings.is_empty() {
+            return None;
+        }
         let (verb, pronoun) =
             if self.variables.len() == 1 { ("is", "it") } else { ("are", "them") };
-        write!(
-            f,
-            "A default replaces the running value of {settings}, because {variables} {verb} not \
-             set. Export {pronoun}, or pass --env-file."
-        )
+        let text = format!(
+            "{effect} {}, because {} {verb} not set. Export {pronoun}, or pass --env-file.",
+            name_list(&self.settings),
+            name_list(&self.variables)
+        );
+        Some(Warning::new(severity, id, text).about(&self.settings.join(",")).lasting())
     }
 }
 
 /// Warns if `change` empties values, or resets them to defaults, because variables are not set.
-pub(super) fn emptied_values(change: &StackChange, recording: &Recording) -> Vec<StackWarning> {
+pub(super) fn emptied_values(change: &StackChange, recording: &Recording) -> Vec<Warning> {
     let is_written = !matches!(change.action, StackAction::Unchanged | StackAction::Remove);
     if change.kind != StackObject::Service || !is_written {
         return Vec::new();
@@ -237,36 +225,37 @@ pub(super) fn emptied_values(change: &StackChange, recording: &Recording) -> Vec
 
     let references = recording.unset_references.iter();
     let references = Vec::from_iter(references.filter(|other| other.service == change.name));
-    let emptied = find_emptied(change, &references).map(StackWarning::ValueEmptied);
     let defaulted = find_defaulted(change, &references, recording.drift.as_ref());
-    emptied.into_iter().chain(defaulted.map(StackWarning::ValueDefaulted)).collect()
+    find_emptied(change, &references).into_iter().chain(defaulted).collect()
 }
 
-fn find_emptied(change: &StackChange, references: &[&UnsetReference]) -> Option<EmptiedValue> {
-    let mut value =
-        EmptiedValue { settings: Vec::new(), variables: BTreeSet::new(), is_lost: false };
+fn find_emptied(change: &StackChange, references: &[&UnsetReference]) -> Option<Warning> {
+    let mut affected = AffectedSettings::default();
+    let mut effect = "A password is empty in";
     for UnsetReference { setting, variables, passwords, .. } in references {
         if !variables.is_empty() && setting.is_emptied(&change.before, &change.after) {
-            value.settings.push(setting.to_string());
-            value.variables.extend(variables.iter().cloned());
-            value.is_lost = true;
+            affected.add(setting, variables.iter());
+            effect = "A value is lost from";
         } else if !passwords.is_empty() && setting.is_written(&change.before, &change.after) {
-            value.settings.push(setting.to_string());
-            value.variables.extend(passwords.iter().cloned());
+            affected.add(setting, passwords.iter());
         }
     }
-    (!value.settings.is_empty()).then_some(value)
+    let warning = affected.warning(Severity::Danger, WarningId::ValueEmptied, effect)?;
+    Some(
+        Warning { advice: vec![Advice::Manual(ALLOW_EMPTY_VALUE.into())], ..warning }
+            .counting_as_loss(),
+    )
 }
 
 fn find_defaulted(
     change: &StackChange,
     references: &[&UnsetReference],
     drift: Option<&Drift>,
-) -> Option<DefaultedValue> {
+) -> Option<Warning> {
     let drifted = drift.and_then(|drift| drift.services.iter().find(|s| *s.name == change.name));
     let deployed = drifted.map(|service| &service.specs[0]);
-    let mut value =
-        DefaultedValue { settings: Vec::new(), variables: BTreeSet::new(), replaces_secret: false };
+    let mut affected = AffectedSettings::default();
+    let mut replaces_secret = false;
     for UnsetReference { setting, fallbacks, .. } in references {
         // If the last deploy had the default too, the running value is a manual change.
         let is_manual = deployed
@@ -275,11 +264,19 @@ fn find_defaulted(
             |fallback: &&Fallback| fallback.changes(setting, &change.before, &change.after);
         let causes = Vec::from_iter(fallbacks.iter().filter(is_cause));
         if !is_manual && !causes.is_empty() {
-            value.settings.push(setting.to_string());
-            value.replaces_secret |=
+            replaces_secret |=
                 causes.iter().any(|cause| setting.is_hidden_in(&change.before, cause));
-            value.variables.extend(causes.into_iter().map(|cause| cause.variable.clone()));
+            affected.add(setting, causes.iter().map(|cause| &cause.variable));
         }
     }
-    (!value.settings.is_empty()).then_some(value)
+
+    let effect = "A default replaces the running value of";
+    let warning = affected.warning(Severity::Caution, WarningId::ValueDefaulted, effect)?;
+    if !replaces_secret {
+        return Some(warning);
+    }
+    Some(
+        Warning { advice: vec![Advice::Manual(ALLOW_DEFAULT.into())], ..warning }
+            .counting_as_loss(),
+    )
 }

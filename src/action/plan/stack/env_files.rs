@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_norway::Value;
 use skep_cluster::spec::{QuotedVariables, variables};
 
-use super::{Recording, StackChange, StackWarning, ignored_keys::entries};
+use super::{Recording, StackChange, ignored_keys::entries};
+use crate::plan::risk::{Warning, WarningId};
 
 impl Recording {
     /// Records which services have an `env_file` in the Compose `files` that Docker has read.
@@ -30,10 +31,11 @@ impl Recording {
 
 /// Warns about the quoted values that `change` adds from an `env_file`. Quotes in `environment`
 /// are kept by Compose too, so they are presumably intended.
-pub(super) fn kept_quotes(change: &StackChange, recording: &Recording) -> Option<StackWarning> {
+pub(super) fn kept_quotes(change: &StackChange, recording: &Recording) -> Option<Warning> {
     let inline = recording.env_file_users.get(&change.name)?;
     let before: BTreeSet<(&str, &str)> = variables(&change.before).collect();
     let is_new =
         |name: &str, value: &str| !inline.contains(name) && !before.contains(&(name, value));
-    QuotedVariables::find(&change.after, is_new).map(StackWarning::QuotesKept)
+    let quoted = QuotedVariables::find(&change.after, is_new)?;
+    Some(Warning::caution(WarningId::QuotesKept, quoted.to_string()).lasting())
 }

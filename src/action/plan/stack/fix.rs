@@ -1,8 +1,8 @@
 //! Applies the fixes that a plan offers to the services of a stack.
 
-use super::{Recording, StackPlan, StackWarning};
+use super::{Recording, StackPlan};
 use crate::{
-    plan::{change::Fix, object::name_of},
+    plan::{object::name_of, risk::Fix},
     spec::StackObject,
 };
 
@@ -10,10 +10,7 @@ impl StackPlan {
     /// Returns the name of each service that `fix` helps, with the value to write.
     pub fn fix_values(&self, fix: Fix) -> impl Iterator<Item = (&str, &str)> {
         self.changes.iter().filter_map(move |change| {
-            let value = change.warnings.iter().find_map(|warning| match warning {
-                StackWarning::Service(warning) => fix.value_for(&warning.risk),
-                _ => None,
-            });
+            let value = change.warnings.iter().find_map(|warning| fix.value_for(warning));
             Some((change.name.as_str(), value?))
         })
     }

@@ -3,7 +3,7 @@
 use serde_norway::Value;
 use skep_base::sort::SharedSort;
 
-use super::StackWarning;
+use crate::plan::risk::{Details, Severity, Warning, WarningId};
 
 /// The service keys that Docker ignores, each with the consequence.
 const IGNORED_SERVICE_KEYS: [(&str, &str); 2] =
@@ -27,14 +27,63 @@ const UNSUPPORTED_KEYS: [(&str, &str); 7] = [
     ("shm_size", "/dev/shm has 64 MiB. Mount a larger volume of type tmpfs there."),
 ];
 
+/// The Compose keys whose loss does not change how a service behaves.
+const HARMLESS_KEYS: [&str; 8] = [
+    "attach",
+    "build",
+    "container_name",
+    "develop",
+    "expose",
+    "pull_policy",
+    "ports.name",
+    "ports.app_protocol",
+];
+
+/// Turns a line that the Docker CLI printed into a warning.
+pub fn docker_warning(line: String) -> Warning {
+    let rest = line.split_once("ignoring IP-address (").map(|(_, rest)| rest);
+    let Some((port, _)) = rest.and_then(|rest| rest.split_once(')')) else {
+        return Warning::caution(WarningId::Docker, line);
+    };
+    let text = format!(
+        "{port} is published on EVERY address of every node. Swarm can't bind a port to one \
+         address. Remove the port, and use 'skep port-forward' to reach it."
+    );
+    Warning::danger(WarningId::PortOnAllAddresses, text)
+        .counting_as_loss()
+        .with_details(Details::Port(port.to_owned()))
+}
+
+/// Warns that `objects` lose a Compose key that has no equivalent in a stack.
+pub(crate) fn dropped_key_warning(key: &str, objects: &[String]) -> Warning {
+    let effect = unsupported_key(key).unwrap_or("Stacks don't support it.");
+    let text = format!("Drops {key} from {}. {effect}", objects.join(", "));
+    let severity = if HARMLESS_KEYS.contains(&key) { Severity::Note } else { Severity::Caution };
+    Warning::new(severity, WarningId::DroppedKey, text).about(key)
+}
+
+/// Returns true for a remark about a Compose key that makes no difference in a Swarm.
+pub(super) fn is_harmless(warning: &Warning) -> bool {
+    matches!(warning.id, WarningId::DroppedKey | WarningId::HarmlessKeys)
+        && warning.severity == Severity::Note
+}
+
+fn ignored_key_warning(key: &str, services: &[String], effect: &str) -> Option<Warning> {
+    if services.is_empty() {
+        return None;
+    }
+    let text = format!("Docker ignores {key} in {}. {effect}", services.join(", "));
+    Some(Warning::caution(WarningId::IgnoredKey, text))
+}
+
 /// Returns the entry of [`UNSUPPORTED_KEYS`] for `key`.
-pub(super) fn unsupported_key(key: &str) -> Option<(&'static str, &'static str)> {
-    UNSUPPORTED_KEYS.into_iter().find(|(known, _)| *known == key)
+fn unsupported_key(key: &str) -> Option<&'static str> {
+    UNSUPPORTED_KEYS.into_iter().find(|(known, _)| *known == key).map(|(_, effect)| effect)
 }
 
 /// Returns a warning that explains an unsupported key and names the services that have it.
-fn explain_key(key: &str, files: &[&Value]) -> Option<StackWarning> {
-    let (key, effect) = unsupported_key(key)?;
+fn explain_key(key: &str, files: &[&Value]) -> Option<Warning> {
+    let effect = unsupported_key(key)?;
     let mut services = Vec::new();
     for file in files {
         let users = entries(&file["services"]).filter(|(_, service)| has_key(service, key));
@@ -42,42 +91,37 @@ fn explain_key(key: &str, files: &[&Value]) -> Option<StackWarning> {
     }
     services.shared_sort();
     services.dedup();
-    (!services.is_empty()).then_some(StackWarning::IgnoredKey { key, services, effect })
+    ignored_key_warning(key, &services, effect)
 }
 
 /// Returns a warning for each ignored key in a Compose file.
-pub fn ignored_key_warnings(file: &Value) -> Vec<StackWarning> {
+pub fn ignored_key_warnings(file: &Value) -> Vec<Warning> {
     let mut warnings = Vec::new();
     for (key, effect) in IGNORED_SERVICE_KEYS {
         let services = entries(&file["services"]).filter(|(_, service)| has_key(service, key));
         let services: Vec<String> = services.map(|(name, _)| name.to_owned()).collect();
-        if !services.is_empty() {
-            warnings.push(StackWarning::IgnoredKey { key, services, effect });
-        }
+        warnings.extend(ignored_key_warning(key, &services, effect));
     }
     for key in IGNORED_NETWORK_KEYS {
         let services = entries(&file["services"]).filter(|(_, service)| {
             entries(&service["networks"]).any(|(_, network)| has_key(network, key))
         });
         let services: Vec<String> = services.map(|(name, _)| name.to_owned()).collect();
-        if !services.is_empty() {
-            let effect = "Swarm assigns the addresses.";
-            warnings.push(StackWarning::IgnoredKey { key, services, effect });
-        }
+        warnings.extend(ignored_key_warning(key, &services, "Swarm assigns the addresses."));
     }
     warnings
 }
 
 /// Moves the keys that make no difference from Docker's warnings to one note, and explains those
 /// that do. A `container_name` that another service uses has a warning of its own.
-pub fn separate_harmless_keys(warnings: &mut Vec<StackWarning>, files: &[&Value]) {
+pub fn separate_harmless_keys(warnings: &mut Vec<Warning>, files: &[&Value]) {
     const UNSUPPORTED: &str = "Ignoring unsupported options: ";
     const DEPRECATED: &str = "Ignoring deprecated options: ";
     let is_restart_harmless = always_restarts(files);
     let mut harmless: Vec<String> = Vec::new();
     let mut explained = Vec::new();
     warnings.retain_mut(|warning| {
-        let StackWarning::Docker(line) = warning else { return true };
+        let Warning { id: WarningId::Docker, text: line, .. } = warning else { return true };
         if let Some(keys) = line.strip_prefix(UNSUPPORTED) {
             let is_harmless = |key: &&str| *key == "restart" && is_restart_harmless;
             let (ignored, mut others): (Vec<&str>, Vec<&str>) =
@@ -98,7 +142,10 @@ pub fn separate_harmless_keys(warnings: &mut Vec<StackWarning>, files: &[&Value]
         key.is_none()
     });
     warnings.extend(explained);
-    warnings.extend((!harmless.is_empty()).then_some(StackWarning::HarmlessKeys(harmless)));
+    if !harmless.is_empty() {
+        let text = format!("Swarm ignores {}.", harmless.join(", "));
+        warnings.push(Warning::note(WarningId::HarmlessKeys, text));
+    }
 }
 
 /// Returns true if the files have `restart` keys, and each agrees with Swarm's default or is
@@ -171,10 +218,10 @@ mod tests {
                 "Ignoring deprecated options: container_name: Setting the name is not supported.",
                 "expose: Exposing ports is unnecessary.",
             ];
-            let mut warnings = lines.map(|line| StackWarning::Docker(line.into())).to_vec();
+            let mut warnings = lines.map(|line| docker_warning(line.into())).to_vec();
             let file = format!("services: {{ web: {{ restart: '{restart}' }} }}");
             separate_harmless_keys(&mut warnings, &[&serde_norway::from_str(&file).unwrap()]);
-            warnings.iter().map(StackWarning::severity).collect::<Vec<_>>()
+            warnings.iter().map(|warning| warning.severity).collect::<Vec<_>>()
         };
         use crate::plan::Severity::{Caution, Note};
         assert_eq!(severities("always"), [Note]);
@@ -196,11 +243,13 @@ networks: { front: {}, back: {}, spare: {} }
 ";
         let mut file: Value = serde_norway::from_str(file).unwrap();
         file.apply_merge().unwrap();
-        let keys = ignored_key_warnings(&file).into_iter().map(|warning| match warning {
-            StackWarning::IgnoredKey { key, services, .. } if services == ["web"] => key,
-            other => panic!("{other:?}"),
-        });
-        assert_eq!(keys.collect::<Vec<_>>(), ["depends_on", "tmpfs", "ipv4_address"]);
+        let warnings = ignored_key_warnings(&file);
+        let keys = ["depends_on", "tmpfs", "ipv4_address"];
+        assert_eq!(warnings.len(), keys.len());
+        for (warning, key) in warnings.iter().zip(keys) {
+            assert_eq!(warning.id, WarningId::IgnoredKey);
+            assert!(warning.text.contains(&format!(" {key} in web.")), "{warning}");
+        }
         assert_eq!(unused_networks(&[&file]), ["spare"]);
     }
 }

@@ -3,8 +3,11 @@
 use serde_json::Value;
 use skep_cluster::{Store, Task, tags::TagVersion};
 
-use super::{StackChange, StackPlan, StackWarning, history::is_same_image};
-use crate::spec::image::{image_of, is_same_repository};
+use super::{StackChange, StackPlan, history::is_same_image};
+use crate::{
+    plan::risk::{Warning, WarningId},
+    spec::image::{image_of, is_same_repository},
+};
 
 /// Returns the image of `spec` without its digest.
 fn tagged_image(spec: &Value) -> Option<&str> {
@@ -17,7 +20,7 @@ pub(super) fn is_same_tag(first: &Value, second: &Value) -> bool {
 }
 
 /// Warns if `change` replaces the service's image with an older version of it.
-pub(super) fn downgrade(change: &StackChange) -> Option<StackWarning> {
+pub(super) fn downgrade(change: &StackChange) -> Option<Warning> {
     let current = tagged_image(&change.before)?;
     let new = tagged_image(&change.after)?;
     if !is_same_repository(current, new) {
@@ -29,7 +32,8 @@ pub(super) fn downgrade(change: &StackChange) -> Option<StackWarning> {
     if !to.is_older_than(&from) {
         return None;
     }
-    Some(StackWarning::Downgrade { from: from.tag.to_owned(), to: to.tag.to_owned() })
+    let text = format!("Goes back from {} to the older {}.", from.tag, to.tag);
+    Some(Warning::caution(WarningId::Downgrade, text).lasting())
 }
 
 fn version_of(image: &str) -> Option<TagVersion<'_>> {
@@ -39,7 +43,7 @@ fn version_of(image: &str) -> Option<TagVersion<'_>> {
 }
 
 /// Warns if the tasks restart only because their tag gets a digest, unless that is a new build.
-pub(super) fn restart_for_digest(change: &StackChange, store: &Store) -> Option<StackWarning> {
+pub(super) fn restart_for_digest(change: &StackChange, store: &Store) -> Option<Warning> {
     let pinned = image_of(&change.after)?;
     let (tag, _) = pinned.split_once('@')?;
     if image_of(&change.before) != Some(tag) || !change.restarts_only_for_image {
@@ -52,7 +56,12 @@ pub(super) fn restart_for_digest(change: &StackChange, store: &Store) -> Option<
     if known.contains(&false) {
         return None;
     }
-    Some(StackWarning::RestartsForDigest { is_same_build: !known.is_empty() })
+    let digest = if known.is_empty() { "a digest" } else { "the digest that it already runs" };
+    let text = format!(
+        "Restarts only because its tag gets pinned to {digest}. Pass --resolve-image changed to \
+         avoid that."
+    );
+    Some(Warning::caution(WarningId::RestartsForDigest, text).lasting())
 }
 
 /// Returns whether the container of `task` has the image `pinned`, or `None` if it was not read.
@@ -66,6 +75,6 @@ fn runs_image(task: &Task, pinned: &str, store: &Store) -> Option<bool> {
 impl StackPlan {
     /// Returns true if `--resolve-image changed` would spare a service a restart.
     pub fn restarts_for_digest(&self) -> bool {
-        self.all_warnings().any(|warning| matches!(warning, StackWarning::RestartsForDigest { .. }))
+        self.has_warning(WarningId::RestartsForDigest)
     }
 }

@@ -6,13 +6,16 @@ use serde_json::{Value, json};
 use skep_cluster::{Store, Subject, spec::items};
 
 use super::{
-    Blocker, RecordedWrite, Recording, StackPlan, StackWarning,
+    Blocker, RecordedWrite, Recording, StackPlan,
     rotate::{family_of, referenced_ids, replace_references_in},
     secret_hashes::{hash_of, is_rotated_version, replaced_hashes},
     service::runs_again,
 };
 use crate::{
-    plan::object::{id_of, name_of},
+    plan::{
+        object::{id_of, name_of},
+        risk::{Warning, WarningId},
+    },
     spec::StackObject,
 };
 
@@ -22,7 +25,7 @@ pub(super) fn keep_rotated_secrets(
     write: &mut RecordedWrite,
     recording: &Recording,
     store: &Store,
-) -> Vec<StackWarning> {
+) -> Vec<Warning> {
     let kind = StackObject::Secret;
     let references = items(&write.body["TaskTemplate"]["ContainerSpec"]["Secrets"]);
     let mut kept = Vec::new();
@@ -60,16 +63,23 @@ pub(crate) fn stand_ins_for_removed_secrets(listed: &[Value]) -> Vec<Value> {
     versions.into_iter().map(stand_in).collect()
 }
 
-pub(super) fn rotation_kept(version: &Value) -> StackWarning {
-    let family = family_of(version).to_owned();
-    StackWarning::RotationKept { family, version: name_of(version).to_owned() }
+pub(super) fn rotation_kept(version: &Value) -> Warning {
+    let family = family_of(version);
+    let text = format!(
+        "Keeps the rotated secret {}, although the files have an earlier version. To go back, use \
+         --rotate-secret {family}.",
+        name_of(version)
+    );
+    Warning::note(WarningId::RotationKept, text).about(family)
 }
 
 /// Removes the note that a rotation is kept if the file has new content, and no earlier version.
 pub(super) fn drop_notes_on_changed_files(plan: &mut StackPlan) {
     let StackPlan { warnings, blockers, .. } = plan;
     warnings.retain(|warning| {
-        let StackWarning::RotationKept { family, .. } = warning else { return true };
+        let (WarningId::RotationKept, Some(family)) = (warning.id, &warning.subject) else {
+            return true;
+        };
         !blockers.contains(&Blocker::SecretChanged { name: family.clone() })
     });
 }

@@ -3,26 +3,23 @@
 use serde_json::Value;
 use skep_cluster::{Port, spec::items};
 
-use super::{StackChange, StackPlan, StackWarning};
+use super::{StackChange, StackPlan};
 use crate::{
     plan::{
         object::document::runs_no_tasks,
-        risk::{Loss, Notation},
+        risk::{Details, Loss, Notation},
     },
     spec::StackObject,
 };
-
-const ALLOW_EMPTY_VALUE: &str = "If the value should be empty, write ${VAR:-} in the file.";
-const ALLOW_DEFAULT: &str = "If the default is intended, set the variable to it.";
 
 impl StackPlan {
     pub(super) fn losses(&self) -> Vec<Loss> {
         let mut losses = Vec::new();
         for warning in &self.warnings {
-            if let StackWarning::PortOnAllAddresses { port } = warning
+            if let Some(Details::Port(port)) = &warning.details
                 && self.opens_port(port)
             {
-                losses.push(Loss::new(warning.to_string()));
+                losses.extend(warning.loss(Notation::Compose));
             }
         }
         losses.extend(self.changes.iter().flat_map(|change| change.losses(self.is_rollback)));
@@ -47,20 +44,13 @@ impl StackChange {
 
         let mut losses = Vec::new();
         for warning in &self.warnings {
-            if let StackWarning::ValueEmptied(value) = warning {
-                let message = format!("{}: {value}", self.name);
-                losses.push(Loss { message, advice: vec![ALLOW_EMPTY_VALUE.into()] });
-            } else if let StackWarning::ValueDefaulted(value) = warning
-                && value.replaces_secret
-            {
-                let message = format!("{}: {value}", self.name);
-                losses.push(Loss { message, advice: vec![ALLOW_DEFAULT.into()] });
-            } else if let Some(risk) = warning.risk() {
-                let is_requested =
-                    is_stop && risk.follows_from_stopping() || is_rollback && risk.is_about_data();
-                if !is_requested {
-                    losses.extend(risk.loss(Notation::Compose));
+            let is_requested = is_stop && warning.follows_from_stopping()
+                || is_rollback && warning.is_about_data();
+            if !is_requested && let Some(mut loss) = warning.loss(Notation::Compose) {
+                if warning.service.is_none() {
+                    loss.message = format!("{}: {}", self.name, loss.message);
                 }
+                losses.push(loss);
             }
         }
         losses

@@ -32,12 +32,12 @@ mod scheduled;
 mod secret_hashes;
 mod service;
 mod silence;
+mod skipped;
 mod steps;
 mod summary;
 mod unmet;
 mod unset_variables;
 mod volume_options;
-mod warning;
 
 pub use blocker::Blocker;
 pub use canary::OriginalPolicy;
@@ -45,25 +45,24 @@ pub use content::{
     Content, ContentAction, ContentError, ContentKind, ContentRequest, ContentSource, config_in_use,
 };
 pub use credentials::CredentialHasher;
-pub use emptied_values::{ComposeSetting, DefaultedValue, EmptiedValue, Fallback, UnsetReference};
+pub use emptied_values::{ComposeSetting, Fallback, UnsetReference};
 pub use goal::StackGoal;
 pub use history::{PastDeploy, PastService, SpecHistorySource, detect_drift, past_deploys};
+pub(crate) use ignored_keys::dropped_key_warning;
 pub use ignored_keys::{
-    container_names, ignored_key_warnings, separate_harmless_keys, unused_networks,
+    container_names, docker_warning, ignored_key_warnings, separate_harmless_keys, unused_networks,
 };
 pub(crate) use kept_secrets::stand_ins_for_removed_secrets;
 pub use order::{Condition, Dependency, DependencyFailure, Gate, Readiness, Stage};
 pub use private::hide_private_drift;
 pub use recording::{ForeignNetwork, KnownObjects, RecordedWrite, Recording, WriteTarget};
-pub use rollback::WrittenObjects;
+pub use rollback::{WrittenObjects, credentials_lost};
 pub use rotate::Rotation;
 pub use silence::{SilenceError, SilenceRequest};
+pub use skipped::SkipReason;
 pub(crate) use steps::written_spec;
 pub use steps::{ApprovedStack, CreatedIds, matches_write};
-pub use unmet::Unmet;
 pub use unset_variables::{DotEnv, UnsetVariables};
-use warning::StackWarningKey;
-pub use warning::{SkipReason, StackWarning};
 
 use std::{cmp::Reverse, collections::HashSet, sync::Arc, time::Duration};
 
@@ -77,12 +76,14 @@ use skep_cluster::{
 };
 
 use crate::{
-    plan::review::outline::object_names,
     plan::{
         effects::Uptime,
         object::{document::missing_references, id_of, name_of},
-        review::{ConfirmMode, ServiceRow, StackAction, StackScope, Verdict, churn::Churn},
-        risk::{Risk, Severity},
+        review::{
+            ConfirmMode, ServiceRow, StackAction, StackScope, Verdict, churn::Churn,
+            outline::object_names,
+        },
+        risk::{Severity, Warning, WarningId, WarningKey},
     },
     spec::{
         Adjustment, ApiVersion, DiffLine, PrivateValues, StackObject, diff, fields::fields,
@@ -113,7 +114,7 @@ pub struct StackChange {
     uptime: Uptime,
     /// Descriptions of the differences that cause tasks to restart.
     pub restart_reasons: Vec<String>,
-    pub warnings: Vec<StackWarning>,
+    pub warnings: Vec<Warning>,
     /// The dependencies that have to become ready before the service is written.
     pub waits_for: Vec<Dependency>,
     /// The position of the service in a rotation. Services of one round are written together.
@@ -155,7 +156,7 @@ pub struct StackPlan {
     /// One entry for each object of the stack, in write order.
     pub changes: Vec<StackChange>,
     /// Warnings about the stack as a whole, including Docker's warnings about the Compose files.
-    pub warnings: Vec<StackWarning>,
+    pub warnings: Vec<Warning>,
     /// Descriptions of which reachable nodes already have the new images.
     pub images: Vec<String>,
     /// The lookups on the nodes that the warnings depend on.
@@ -190,7 +191,7 @@ pub struct StackPlan {
     /// The deploy that this plan rolls back, if any.
     pub undone: Option<RolledBackDeploy>,
     /// Warnings from earlier versions of this plan, each with the name of its object.
-    pub(in crate::plan) seen_warnings: HashSet<(String, StackWarningKey)>,
+    pub(in crate::plan) seen_warnings: HashSet<(String, WarningKey)>,
     pub(in crate::plan) churn: Churn,
 }
 
@@ -260,7 +261,7 @@ impl StackPlan {
             for adjustment in &adjustments {
                 match adjustment.rejection() {
                     Some(reason) => plan.blockers.push(change.rejected(reason)),
-                    None => change.warnings.push(Risk::FieldAdjusted(adjustment.clone()).into()),
+                    None => change.warnings.push(adjustment.into()),
                 }
             }
             if change.is_config_content_change() {
@@ -329,7 +330,7 @@ impl StackPlan {
         plan_risks::add_plan_warnings(&mut plan, recording, store);
         kept_secrets::drop_notes_on_changed_files(&mut plan);
         credentials::plan_refresh(&mut plan, recording, store);
-        plan.warnings.shared_sort_by_key(|warning| Reverse(warning.severity()));
+        plan.warnings.shared_sort_by_key(|warning| Reverse(warning.severity));
         if !recording.is_standalone {
             plan.images = images::describe_availability(&plan.changes, store);
         }
@@ -338,12 +339,12 @@ impl StackPlan {
         }
         plan.not_checked = plan.query.describe_gaps(store);
         if !plan.has_changes() {
-            plan.warnings.retain(|warning| !warning.is_harmless_key());
+            plan.warnings.retain(|warning| !ignored_keys::is_harmless(warning));
         }
         let services = plan.changes.iter().filter(|change| change.kind == StackObject::Service);
         plan.churn = Churn::observe(services.map(|change| change.name.as_str()), store);
         plan.add_table(&names, recording.drift.as_ref(), store);
-        let has_danger = plan.all_warnings().any(|warning| warning.severity() == Severity::Danger);
+        let has_danger = plan.all_warnings().any(|warning| warning.severity == Severity::Danger);
         if has_danger || plan.changes.iter().any(|change| change.is_dangerous) {
             plan.confirm = ConfirmMode::Type(plan.stack.clone());
         }
@@ -404,7 +405,7 @@ impl StackPlan {
 
     /// Returns the services that keep their current builds, because their tags can't be resolved.
     pub fn services_with_kept_build(&self) -> Vec<&str> {
-        let is_kept = |warning: &StackWarning| matches!(warning, StackWarning::DigestKept { .. });
+        let is_kept = |warning: &Warning| warning.id == WarningId::DigestKept;
         let kept = self.changes.iter().filter(|change| change.warnings.iter().any(is_kept));
         kept.map(|change| change.name.as_str()).collect()
     }
@@ -568,7 +569,8 @@ fn plan_secret(write: &RecordedWrite, recording: &Recording) -> Option<StackChan
     if recording.blockers.contains(&Blocker::SecretChanged { name: name.to_owned() }) {
         change.descriptions.push("content changed".into());
     } else if !write.body["Data"].is_null() && !recording.compared_secrets.contains(&change.name) {
-        change.warnings.push(StackWarning::SecretNotCompared);
+        let text = "Not compared, because it has no hash yet. The deploy stops if it has changed.";
+        change.warnings.push(Warning::note(WarningId::SecretNotCompared, text));
     }
     Some(change)
 }
@@ -586,7 +588,9 @@ fn plan_config(write: &RecordedWrite, recording: &Recording) -> Option<StackChan
     change.add_immutable(drivers);
     if change.before["Data"] != change.after["Data"] {
         change.descriptions = vec!["content changed".into()];
-        change.warnings.push(StackWarning::ConfigChanged);
+        change
+            .warnings
+            .push(Warning::caution(WarningId::ConfigChanged, "Configs are immutable.").lasting());
     }
     Some(change)
 }

@@ -5,11 +5,11 @@ use std::cmp::Reverse;
 use skep_base::{sort::SharedSort, text::name_list};
 use skep_cluster::rotation_base_name;
 
-use super::{StackChange, StackPlan, StackWarning};
+use super::{StackChange, StackPlan, unmet::is_unmet};
 use crate::{
     plan::{
         review::{Reverted, StackAction},
-        risk::{Severity, Warning, notices},
+        risk::{Details, Severity, Warning, WarningId, notices},
     },
     spec::StackObject,
 };
@@ -25,21 +25,19 @@ impl StackPlan {
         let (unchanged, changed): (Vec<&StackChange>, Vec<&StackChange>) =
             self.changes.iter().partition(|change| change.action == StackAction::Unchanged);
         // An image that stays against its file is the one note that contradicts what the user wrote.
-        let is_kept_image =
-            |warning: &StackWarning| matches!(warning, StackWarning::ImageKept { .. });
-        let is_other =
-            |warning: &StackWarning| is_listed_by_object(warning) && !is_kept_image(warning);
-        let named = self.risks().filter(|risk| risk.service().is_some());
+        let is_kept_image = |warning: &Warning| warning.id == WarningId::ImageKept;
+        let is_other = |warning: &Warning| is_listed_by_object(warning) && !is_kept_image(warning);
+        let named = self.all_warnings().filter(|warning| warning.service.is_some());
         let own = self.warnings.iter().filter(|warning| is_listed_by_object(warning));
         let unmet = self.unmet().map(|unmet| (Severity::Caution, unmet.to_string()));
 
         let mut all = Vec::from_iter(unmet);
         all.extend(groups(&self.changes, is_kept_image).map(Group::notice));
-        all.extend(notices(named.cloned().map(Warning::from)));
+        all.extend(notices(named));
         all.extend(self.rotation_notices());
         all.extend(self.drift_notice());
         all.extend(groups(changed, is_other).map(Group::notice));
-        all.extend(own.map(|warning| (warning.severity(), warning.to_string())));
+        all.extend(own.map(|warning| (warning.severity, warning.to_string())));
         all.extend(groups(unchanged, is_other).map(Group::notice));
         all.extend(self.images.iter().map(|text| (Severity::Note, text.clone())));
         all.shared_sort_by_key(|(severity, _)| Reverse(*severity));
@@ -49,8 +47,8 @@ impl StackPlan {
     /// Returns a danger for each rotation that is undone. The details of each service have the names
     /// of the versions.
     fn rotation_notices(&self) -> impl Iterator<Item = Notice> {
-        groups(&self.changes, StackWarning::is_marked_in_table).filter_map(|group| {
-            let StackWarning::UndoesRotation { kind, earlier, .. } = group.warning else {
+        groups(&self.changes, is_marked_in_table).filter_map(|group| {
+            let Some(Details::UndoneRotation { kind, earlier, .. }) = &group.warning.details else {
                 return None;
             };
             let advice = if self.is_rollback {
@@ -64,7 +62,7 @@ impl StackPlan {
                 rotation_base_name(earlier, &[]),
                 self.refer_to(&group.objects, Reverted::Rotation),
             );
-            Some((group.warning.severity(), text))
+            Some((group.warning.severity, text))
         })
     }
 
@@ -77,16 +75,18 @@ impl StackPlan {
         let changed = self.changes.iter().filter(|change| {
             change.action != StackAction::Unchanged && !only_undoes_rotation(&change.name)
         });
-        let (services, warnings): (Vec<&str>, Vec<&StackWarning>) =
+        let (services, warnings): (Vec<&str>, Vec<&Warning>) =
             changed.filter_map(|change| Some((&*change.name, change.reverted_drift()?))).unzip();
 
         let author = match warnings[..] {
-            [StackWarning::RevertsDrift { by: Some(by), .. }] => format!(" ({by})"),
+            [Warning { details: Some(Details::RevertedDrift { by: Some(by), .. }), .. }] => {
+                format!(" ({by})")
+            }
             _ => String::new(),
         };
         let services = self.refer_to(&services, Reverted::Drift);
         let text = format!("Reverts changes since the last deploy in {services}{author}.");
-        Some((warnings.first()?.severity(), text))
+        Some((warnings.first()?.severity, text))
     }
 
     fn is_marked(&self, service: &str, reverted: Reverted) -> bool {
@@ -109,7 +109,7 @@ impl StackPlan {
 
 /// A warning, and the objects that have it.
 struct Group<'p> {
-    warning: &'p StackWarning,
+    warning: &'p Warning,
     kind: StackObject,
     objects: Vec<&'p str>,
 }
@@ -129,14 +129,14 @@ impl Group<'_> {
             let text = warning.to_string();
             format!("{}. This applies to {names}.", text.trim_end_matches('.'))
         };
-        (warning.severity(), text)
+        (warning.severity, text)
     }
 }
 
 /// Groups the objects of `changes` by their warnings, as far as `is_selected` accepts them.
 fn groups<'p>(
     changes: impl IntoIterator<Item = &'p StackChange>,
-    is_selected: impl Fn(&StackWarning) -> bool,
+    is_selected: impl Fn(&Warning) -> bool,
 ) -> impl Iterator<Item = Group<'p>> {
     let mut groups: Vec<Group<'_>> = Vec::new();
     for change in changes {
@@ -156,8 +156,15 @@ fn groups<'p>(
 }
 
 /// Returns false for a warning that names its own service, or that another statement covers.
-fn is_listed_by_object(warning: &StackWarning) -> bool {
-    !matches!(warning, StackWarning::ConfigChanged | StackWarning::Unmet(_))
-        && !warning.is_marked_in_table()
-        && warning.risk().is_none_or(|risk| risk.service().is_none() && !risk.is_in_verdict())
+fn is_listed_by_object(warning: &Warning) -> bool {
+    warning.id != WarningId::ConfigChanged
+        && warning.service.is_none()
+        && !is_unmet(warning)
+        && !is_marked_in_table(warning)
+        && !warning.is_in_verdict()
+}
+
+/// Returns true if the table marks the change that `warning` is about.
+pub(super) fn is_marked_in_table(warning: &Warning) -> bool {
+    matches!(warning.id, WarningId::RevertsDrift | WarningId::UndoesRotation)
 }

@@ -12,12 +12,13 @@ use skep_cluster::{
     scheduling::may_run,
 };
 
-use super::{Blocker, Recording, StackChange, StackPlan, StackWarning, rollback::is_unfinished};
+use super::{Blocker, Recording, StackChange, StackPlan, rollback::is_unfinished};
 use crate::{
     plan::{
         change::Step,
         object::document::replicas,
         review::{OutlineLine, StackAction},
+        risk::{Warning, WarningId},
     },
     spec::StackObject,
 };
@@ -203,8 +204,13 @@ pub(super) fn warn_about_migrations(change: &mut StackChange, store: &Store) {
     let clients =
         store.services().filter(runs_once).filter(uses_server).map(|s| s.name.to_string());
     let migrations: BTreeSet<String> = clients.chain(change.needed_by.iter().cloned()).collect();
-    let running = migrations.into_iter().filter(|name| is_unfinished(name, store));
-    change.warnings.extend(running.map(StackWarning::RestartsUnderMigration));
+    for migration in migrations.iter().filter(|name| is_unfinished(name, store)) {
+        let text = format!(
+            "{migration} is still running and may fail partway, because this service restarts."
+        );
+        let warning = Warning::danger(WarningId::RestartsUnderMigration, text);
+        change.warnings.push(warning.about(migration).lasting());
+    }
 }
 
 /// Sets what each changed service waits for, and which migrations need it. Returns a blocker for

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use skep_cluster::spec::{same_spec, without_scale};
 
-use super::{StackChange, StackPlan, warning::StackWarningKey};
+use super::{StackChange, StackPlan};
 use crate::{
     plan::{
         change::outdated::are_same_writes,
@@ -12,6 +12,7 @@ use crate::{
             StackAction,
             churn::{Excused, has_more_than_doubled},
         },
+        risk::WarningKey,
     },
     spec::StackObject,
 };
@@ -30,10 +31,8 @@ impl StackPlan {
 
         let excused = self.churn.excused(&later.churn);
         let seen = self.warning_keys();
-        let is_new = |entry: &(String, StackWarningKey)| match entry {
-            _ if seen.contains(entry) => false,
-            (object, StackWarningKey::Service(key)) => !excused.explains(key, Some(object)),
-            (_, StackWarningKey::Stack(..)) => true,
+        let is_new = |entry @ (object, key): &(String, WarningKey)| {
+            !seen.contains(entry) && !excused.explains(key, Some(object))
         };
         has_more_than_doubled(self.stopped_tasks(&excused), later.stopped_tasks(&excused))
             || excused.finds_stricter_confirmation(&self.confirm, &later.confirm)
@@ -71,7 +70,7 @@ impl StackPlan {
 
     /// Returns the keys of the warnings in this plan and its predecessors, each with the name of
     /// its object. Unchanged objects are left out.
-    fn warning_keys(&self) -> HashSet<(String, StackWarningKey)> {
+    fn warning_keys(&self) -> HashSet<(String, WarningKey)> {
         let written = self.changes.iter().filter(|change| change.action != StackAction::Unchanged);
         let objects = written.map(|change| (change.name.as_str(), &change.warnings));
         let keys = objects.chain([("", &self.warnings)]).flat_map(|(name, warnings)| {

@@ -1,6 +1,9 @@
 //! Finds the risks of a deploy as a whole, including effects that Docker does not report.
 
-use crate::plan::object::id_of;
+use crate::plan::{
+    object::id_of,
+    risk::{Details, Warning, WarningId},
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
@@ -11,16 +14,16 @@ use skep_cluster::{
 };
 
 use super::{
-    Content, Recording, StackChange, StackPlan, StackWarning,
+    Content, Recording, StackChange, StackPlan,
+    exclude::describe_exclusion,
     history::is_same_image,
     rotate::{may_be_same_family, reference_fields},
 };
 use crate::{
     plan::{
-        effects::{WiringChange, subnets, volumes::split_risks},
+        effects::{WiringChange, image_not_running, subnets, volumes::split_risks},
         object::{document::replicas, name_of},
         review::StackAction,
-        risk::Risk,
     },
     spec::{StackObject, VolumeChange, image::image_of},
 };
@@ -31,8 +34,8 @@ pub(super) fn add_plan_warnings(plan: &mut StackPlan, recording: &Recording, sto
     if recording.is_standalone {
         return;
     }
-    let risks = wiring_risks(plan, recording, store);
-    plan.warnings.extend(risks.into_iter().map(StackWarning::from));
+    let warnings = wiring_risks(plan, recording, store);
+    plan.warnings.extend(warnings);
     plan.warnings.extend(address_shortages(plan, store));
     add_split_volumes(plan, store);
     if !recording.restores_policies {
@@ -50,8 +53,9 @@ pub(super) fn add_plan_warnings(plan: &mut StackPlan, recording: &Recording, sto
         service["Spec"]["Labels"]["com.docker.stack.namespace"] == recording.stack.as_str()
     };
     let drift = recording.drift.as_ref();
-    let unfinished = drift.and_then(|drift| drift.unfinished.clone());
-    plan.warnings.extend(unfinished.map(StackWarning::UnfinishedDeploy));
+    if let Some(deploy) = drift.and_then(|drift| drift.unfinished.as_ref()) {
+        plan.warnings.push(Warning::note(WarningId::UnfinishedDeploy, deploy.describe()));
+    }
     if recording.is_rollback {
         return;
     }
@@ -62,16 +66,23 @@ pub(super) fn add_plan_warnings(plan: &mut StackPlan, recording: &Recording, sto
         .filter(|name| !recording.excluded.contains(name))
         .collect();
     if !recording.excluded.is_empty() {
-        plan.warnings.push(StackWarning::Excluded(recording.excluded.clone()));
+        plan.warnings
+            .push(Warning::note(WarningId::Excluded, describe_exclusion(&recording.excluded)));
     }
     if !recording.inactive_services.is_empty() {
-        plan.warnings.push(StackWarning::InactiveServices(recording.inactive_services.clone()));
+        let services = recording.inactive_services.join(", ");
+        let text = format!("Services of inactive profiles stay as they are: {services}");
+        plan.warnings.push(Warning::note(WarningId::InactiveServices, text));
     }
-    plan.warnings.extend(orphans.into_iter().map(|service| StackWarning::NotInFiles { service }));
+    for service in orphans {
+        let text =
+            format!("Service {service} is not in the Compose files. Use --prune to remove it.");
+        plan.warnings.push(Warning::caution(WarningId::NotInFiles, text).about(&service));
+    }
 }
 
 /// Returns the routes and dependencies that the deploy breaks.
-fn wiring_risks(plan: &mut StackPlan, recording: &Recording, store: &Store) -> Vec<Risk> {
+fn wiring_risks(plan: &mut StackPlan, recording: &Recording, store: &Store) -> Vec<Warning> {
     let host_network = recording.known_objects.by_name(StackObject::Network, "host").map(id_of);
     let mut wiring = WiringChange { host_network, ..WiringChange::default() };
     for change in plan.changes.iter().filter(|change| change.action != StackAction::Unchanged) {
@@ -88,29 +99,30 @@ fn wiring_risks(plan: &mut StackPlan, recording: &Recording, store: &Store) -> V
     }
     let names = recording.container_names.iter();
     wiring.container_names = names.map(|(name, service)| (&**name, &**service)).collect();
-    wiring.risks(store, &mut plan.query)
+    wiring.warnings(store, &mut plan.query)
 }
 
 /// Warns about the services that share a local volume and may run on different nodes.
 fn add_split_volumes(plan: &mut StackPlan, store: &Store) {
     let services = plan.changes.iter().filter(|change| change.kind == StackObject::Service);
     let services: Vec<_> = services.map(|change| (&*change.name, &change.after)).collect();
-    for risk in split_risks(&services, store) {
+    for warning in split_risks(&services, store) {
         let mut services = plan.changes.iter_mut().filter(|c| c.kind == StackObject::Service);
-        if let Some(change) = services.find(|change| Some(&change.name) == risk.service()) {
-            change.warnings.push(risk.into());
+        if let Some(change) = services.find(|change| Some(&change.name) == warning.service.as_ref())
+        {
+            change.warnings.push(warning);
         }
     }
 }
 
 /// Warns about networks that have too few addresses for the stack's tasks.
-fn address_shortages(plan: &StackPlan, store: &Store) -> Vec<StackWarning> {
+fn address_shortages(plan: &StackPlan, store: &Store) -> Vec<Warning> {
     let changed = |kind: StackObject| {
         plan.changes.iter().filter(move |c| c.kind == kind && c.action != StackAction::Unchanged)
     };
     let services: Vec<_> = changed(StackObject::Service).map(|c| (&*c.name, &c.after)).collect();
     let networks: Vec<&Value> = changed(StackObject::Network).map(|c| &c.after).collect();
-    subnets::shortages(&services, &networks, store).into_iter().map(StackWarning::from).collect()
+    subnets::shortages(&services, &networks, store)
 }
 
 /// Returns the warnings about a network or a secret that `change` creates.
@@ -118,38 +130,34 @@ pub(super) fn new_object_warnings(
     change: &StackChange,
     recording: &Recording,
     store: &Store,
-) -> Vec<StackWarning> {
+) -> Vec<Warning> {
     match change.kind {
         _ if change.action != StackAction::Create => Vec::new(),
-        StackObject::Network => {
-            subnets::conflicts(&change.after, store).into_iter().map(StackWarning::from).collect()
-        }
+        StackObject::Network => subnets::conflicts(&change.after, store),
         // The plan for a single secret has this in its description.
         StackObject::Secret if !recording.is_standalone => {
             let content = Content::from_spec(&change.after).filter(Content::is_line_with_newline);
-            Vec::from_iter(content.map(|_| StackWarning::TrailingNewline))
+            let text =
+                "The secret ends with a newline, which some programs read as part of a password.";
+            Vec::from_iter(content.map(|_| Warning::note(WarningId::TrailingNewline, text)))
         }
         _ => Vec::new(),
     }
 }
 
 /// Warns about volumes whose mount options a rollback changes.
-pub(super) fn volume_options(change: &StackChange, recording: &Recording) -> Vec<StackWarning> {
+pub(super) fn volume_options(change: &StackChange, recording: &Recording) -> Vec<Warning> {
     if change.kind != StackObject::Service || change.action == StackAction::Unchanged {
         return Vec::new();
     }
     let others =
         recording.known_objects.of_kind(StackObject::Service).map(|service| &service["Spec"]);
     let current: Vec<&Value> = [&change.before].into_iter().chain(others).collect();
-    let changes = VolumeChange::find(&change.after, &current);
-    changes.into_iter().map(|change| Risk::VolumeOptionsIgnored(change).into()).collect()
+    VolumeChange::find(&change.after, &current).iter().map(Warning::from).collect()
 }
 
 /// Warns if `change` gives a database another secret for the password that it was initialized with.
-pub(super) fn initial_password(
-    change: &StackChange,
-    recording: &Recording,
-) -> Option<StackWarning> {
+pub(super) fn initial_password(change: &StackChange, recording: &Recording) -> Option<Warning> {
     if recording.is_rollback {
         return None;
     }
@@ -158,26 +166,33 @@ pub(super) fn initial_password(
         before.iter().any(|(old_variable, old_id)| old_variable == variable && old_id != id)
     };
     let (variable, _) = initial_passwords(&change.after).into_iter().find(is_replaced)?;
-    Some(StackWarning::KeepsInitialPassword { variable: variable.to_owned() })
+    let text = format!(
+        "Keeps its old password, because it reads {variable} only when it is initialized. Change \
+         the password in the database too, or clients are rejected."
+    );
+    Some(Warning::caution(WarningId::KeepsInitialPassword, text).lasting())
 }
 
 /// Warns if `change` starts a stopped service.
-pub(super) fn started_service(change: &StackChange) -> Option<StackWarning> {
+pub(super) fn started_service(change: &StackChange) -> Option<Warning> {
     let runs_afterward = change.action != StackAction::Remove
         && !is_stopped_spec(&change.after)
         && replicas(&change.after) != Some(0);
     (is_stopped_spec(&change.before) && runs_afterward).then(|| {
         if change.before["Labels"][TRANSFER_LABEL].is_null() {
-            StackWarning::StartsStoppedService
+            let text = "Stopped now, and started by this plan.";
+            Warning::caution(WarningId::StartsStoppedService, text).lasting()
         } else {
-            StackWarning::InterruptsTransfer
+            let text = "A backup, a restore or a move has stopped this service, and may still be \
+                        copying its data. This plan starts it.";
+            Warning::danger(WarningId::InterruptsTransfer, text).lasting()
         }
     })
 }
 
 /// Warns about each secret or config that `change` takes from a rotated version back to an earlier
 /// one. This happens if the object was rotated outside a deploy, and the files were not updated.
-pub(super) fn undone_rotations(change: &StackChange, store: &Store) -> Vec<StackWarning> {
+pub(super) fn undone_rotations(change: &StackChange, store: &Store) -> Vec<Warning> {
     let mut warnings = Vec::new();
     for kind in [StackObject::Secret, StackObject::Config] {
         let (list, id_key, name_key) = reference_fields(kind);
@@ -205,17 +220,26 @@ pub(super) fn undone_rotations(change: &StackChange, store: &Store) -> Vec<Stack
             let is_earlier =
                 is_original || new_created.zip(old_created).is_some_and(|(new, old)| new < old);
             if is_version && is_earlier && may_be_same_family(&old_family, &new_family) {
-                let current = current.to_owned();
-                let earlier = earlier.to_owned();
-                warnings.push(StackWarning::UndoesRotation { kind, current, earlier });
+                warnings.push(undone_rotation_warning(kind, current, earlier));
             }
         }
     }
     warnings
 }
 
+fn undone_rotation_warning(kind: StackObject, current: &str, earlier: &str) -> Warning {
+    let text = format!(
+        "Undoes the rotation of {} {earlier}. To keep {current}, put its content in the file that \
+         the stack reads, or use its name.",
+        kind.as_str()
+    );
+    let details =
+        Details::UndoneRotation { kind, current: current.into(), earlier: earlier.into() };
+    Warning::danger(WarningId::UndoesRotation, text).with_details(details).lasting()
+}
+
 /// Warns if `change` reverts changes that were made to the service since the last deploy.
-pub(super) fn reverted_drift(change: &StackChange, drift: &Drift) -> Option<StackWarning> {
+pub(super) fn reverted_drift(change: &StackChange, drift: &Drift) -> Option<Warning> {
     let is_same_service = |service: &&ServiceDrift| {
         *service.name == *change.name && !service.is_new && !service.is_removed
     };
@@ -232,23 +256,36 @@ pub(super) fn reverted_drift(change: &StackChange, drift: &Drift) -> Option<Stac
         n if n == drift.fields.len() => drift.differences.clone(),
         _ => lost.iter().map(|field| field_label(&field.path)).collect(),
     };
-    Some(StackWarning::RevertsDrift { changes, by: drift.causes.last().cloned() })
+    Some(drift_warning(changes, drift.causes.last().cloned()))
+}
+
+pub(super) fn drift_warning(changes: Vec<String>, by: Option<String>) -> Warning {
+    let author = by.as_ref().map(|by| format!(" ({by})")).unwrap_or_default();
+    let text = format!("Reverts changes since the last deploy: {}{author}", changes.join(", "));
+    Warning::caution(WarningId::RevertsDrift, text)
+        .with_details(Details::RevertedDrift { changes, by })
+        .lasting()
 }
 
 /// Notes if a service keeps an image that was set by hand. Unless the Docker CLI resolves every
 /// image, it keeps the current one for as long as the file's image equals the label of
 /// the last deploy.
-pub(super) fn kept_image(change: &StackChange) -> Option<StackWarning> {
+pub(super) fn kept_image(change: &StackChange) -> Option<Warning> {
     let image = image_of(&change.after)?;
     let in_file = change.after["Labels"][IMAGE_LABEL].as_str()?;
     let is_kept = image_of(&change.before) == Some(image) && !is_same_image(in_file, image);
     let tag = |image: &str| image.split('@').next().unwrap_or_default().to_owned();
-    is_kept.then(|| StackWarning::ImageKept { image: tag(image), in_file: tag(in_file) })
+    let text = format!(
+        "Stays on {}, although the file has {}. Use --resolve-image=always to revert it.",
+        tag(image),
+        tag(in_file)
+    );
+    is_kept.then(|| Warning::note(WarningId::ImageKept, text))
 }
 
 /// Warns about variables whose new value is the old one with its quotes, variable references or
 /// comment removed. This happens when an unchanged env file is first read by Compose.
-pub(super) fn reparsed_variables(change: &StackChange) -> Option<StackWarning> {
+pub(super) fn reparsed_variables(change: &StackChange) -> Option<Warning> {
     let before: BTreeMap<&str, &str> = variables(&change.before).collect();
     let is_reparsed = |(name, new): &(&str, &str)| {
         before.get(name).is_some_and(|old| {
@@ -260,7 +297,12 @@ pub(super) fn reparsed_variables(change: &StackChange) -> Option<StackWarning> {
     };
     let names = variables(&change.after).filter(is_reparsed).map(|(name, _)| name.to_owned());
     let names: Vec<String> = names.collect();
-    (!names.is_empty()).then_some(StackWarning::VariablesReparsed(names))
+    let text = format!(
+        "The value of {} loses characters. Unlike Docker, Compose interprets quotes, $ and # in \
+         env files. Put the value in single quotes to keep them.",
+        names.join(", ")
+    );
+    (!names.is_empty()).then(|| Warning::caution(WarningId::VariablesReparsed, text).lasting())
 }
 
 /// Returns the images that the plan writes without a digest.
@@ -278,7 +320,7 @@ fn missing_image_warning(
     plan: &StackPlan,
     recording: &Recording,
     store: &Store,
-) -> Option<StackWarning> {
+) -> Option<Warning> {
     let is_unresolved = |image: &&str| recording.unresolved.iter().any(|(name, _)| name == image);
     let mut images: BTreeSet<&str> = images_without_digest(plan).filter(is_unresolved).collect();
     images.retain(|image| {
@@ -286,11 +328,11 @@ fn missing_image_warning(
     });
     images.retain(|image| !store.node_facts().settles(image));
     let images: Vec<&str> = images.into_iter().collect();
-    (!images.is_empty()).then(|| Risk::ImageNotRunning { image: images.join(", ") }.into())
+    (!images.is_empty()).then(|| image_not_running(&images.join(", ")))
 }
 
 /// Warns about new images that are written without a digest, with one warning per cause.
-fn no_digest_warnings(plan: &StackPlan, recording: &Recording) -> Vec<StackWarning> {
+fn no_digest_warnings(plan: &StackPlan, recording: &Recording) -> Vec<Warning> {
     let mut images: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     let is_new = |image: &&str| {
         plan.changes
@@ -301,9 +343,11 @@ fn no_digest_warnings(plan: &StackPlan, recording: &Recording) -> Vec<StackWarni
         let reason = recording.unresolved.iter().find(|(name, _)| name == image);
         images.entry(reason.map_or("", |(_, reason)| reason)).or_default().insert(image);
     }
-    let warnings = images.into_iter().map(|(cause, images)| StackWarning::NoDigest {
-        images: images.into_iter().map(str::to_owned).collect(),
-        cause: (!cause.is_empty()).then(|| cause.to_owned()),
+    let warnings = images.into_iter().map(|(cause, images)| {
+        let images = Vec::from_iter(images).join(", ");
+        let cause = if cause.is_empty() { String::new() } else { format!(" ({cause})") };
+        let text = format!("No digest for {images}, so nodes may run different images{cause}.");
+        Warning::caution(WarningId::NoDigest, text).about(&images)
     });
     warnings.collect()
 }

@@ -6,11 +6,12 @@
 use serde_json::Value;
 use skep_cluster::Store;
 
-use super::{Blocker, StackChange, StackWarning};
+use super::{Blocker, StackChange};
 use crate::{
     plan::{
         object::ports::{PublishedPort, added_ports, conflicts, held, published_ports},
         review::StackAction,
+        risk::{Warning, WarningId},
     },
     spec::StackObject,
 };
@@ -60,9 +61,10 @@ fn push_in_order(
                 continue;
             };
             if other.action == StackAction::Remove {
-                let successor = change.name.clone();
-                let port = port.number;
-                other.warnings.push(StackWarning::RemovedForPort { successor, port });
+                let text =
+                    format!("Port {} is down until {} takes it over.", port.number, change.name);
+                let warning = Warning::danger(WarningId::RemovedForPort, text);
+                other.warnings.push(warning.about(&change.name).lasting());
             }
             push_in_order(holder_index, remaining, ordered);
         }

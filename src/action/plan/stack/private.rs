@@ -2,8 +2,11 @@
 
 use skep_cluster::{Drift, spec::FieldDiff};
 
-use super::{StackAction, StackChange, StackPlan, StackWarning};
-use crate::spec::{PrivateValues, StackObject, diff, fields::fields};
+use super::{StackAction, StackChange, StackPlan, plan_risks::drift_warning};
+use crate::{
+    plan::risk::Details,
+    spec::{PrivateValues, StackObject, diff, fields::fields},
+};
 
 impl StackPlan {
     /// Returns a plan with only the values of variables that are known to be harmless. It can be
@@ -25,13 +28,15 @@ impl StackPlan {
 
 impl StackChange {
     fn hide_private_values(&mut self, private: &PrivateValues) {
-        let reverted = self.warnings.iter_mut().filter_map(|warning| match warning {
-            StackWarning::RevertsDrift { changes, .. } => Some(changes),
-            _ => None,
-        });
-        let texts = [&mut self.descriptions, &mut self.restart_reasons].into_iter().chain(reverted);
-        for text in texts.flatten() {
-            *text = private.hide_in_description(text, &self.before, &self.after);
+        let hide = |text: &mut String| {
+            *text = private.hide_in_description(text, &self.before, &self.after)
+        };
+        self.descriptions.iter_mut().chain(&mut self.restart_reasons).for_each(hide);
+        for warning in &mut self.warnings {
+            if let Some(Details::RevertedDrift { mut changes, by }) = warning.details.clone() {
+                changes.iter_mut().for_each(hide);
+                *warning = drift_warning(changes, by);
+            }
         }
 
         let (before, after) = private.hide_in_specs(&self.before, &self.after);

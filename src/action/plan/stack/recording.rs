@@ -9,9 +9,12 @@ use serde_json::Value;
 use skep_base::{sort::SharedSort, text::shell_quote};
 use skep_cluster::{Drift, STACK_LABEL, ServiceId};
 
-use super::{Blocker, Dependency, StackWarning, UnsetReference};
+use super::{Blocker, Dependency, UnsetReference};
 use crate::{
-    plan::object::{Credentials, id_of, name_of},
+    plan::{
+        object::{Credentials, id_of, name_of},
+        risk::{Warning, WarningId},
+    },
     spec::{PrivateValues, StackObject},
 };
 
@@ -105,7 +108,7 @@ pub struct Recording {
     pub foreign_networks: Vec<ForeignNetwork>,
     /// The images whose digest could not be resolved, each with the reason.
     pub unresolved: Vec<(String, String)>,
-    pub warnings: Vec<StackWarning>,
+    pub warnings: Vec<Warning>,
     /// The settings in the Compose files that prevent the deploy.
     pub blockers: Vec<Blocker>,
     /// The dependencies of each service that the deploy honors, by the service's name.
@@ -223,8 +226,11 @@ impl Recording {
         let writes = all.collect();
         let command = format!("docker stack rm {}", shell_quote(stack));
         let volumes = volumes(&known_objects);
-        let warning = (!volumes.is_empty()).then_some(StackWarning::VolumesRemain(volumes));
-        let warnings = Vec::from_iter(warning);
+        let mut warnings = Vec::new();
+        if !volumes.is_empty() {
+            let text = format!("Volumes stay on their nodes: {}", volumes.join(", "));
+            warnings.push(Warning::note(WarningId::VolumesRemain, text));
+        }
         Self {
             stack: stack.to_owned(),
             writes,

@@ -7,7 +7,7 @@ use skep_base::text::shell_quote;
 use skep_cluster::{RestartCondition, ServiceId, Store, TaskState, spec::same_spec};
 
 use super::{
-    PastDeploy, RecordedWrite, Recording, SkipReason, StackWarning, WriteTarget, matches_write,
+    PastDeploy, RecordedWrite, Recording, SkipReason, WriteTarget, matches_write,
     scheduled::with_scheduled_replicas_of, secret_hashes::without_hashes,
 };
 use crate::{
@@ -16,6 +16,7 @@ use crate::{
         object::{
             Document, ReadBack, Target, name_of, policy::set_policy, references::relink_references,
         },
+        risk::{Warning, WarningId},
     },
     spec::StackObject,
 };
@@ -242,11 +243,7 @@ impl Recording {
             ..Self::default()
         };
         for (object, current) in written.0.iter().zip(current_objects) {
-            let skipped = |reason| StackWarning::Skipped {
-                kind: object.kind,
-                name: object.name.clone(),
-                reason,
-            };
+            let skipped = |reason: SkipReason| reason.warning(object.kind, &object.name);
             match object.state(current) {
                 ObjectState::Original => recording.keep_unchanged(object.kind, current),
                 ObjectState::AsWritten if object.is_updated_migration() => {
@@ -289,11 +286,7 @@ impl Recording {
         };
         for (service, current) in past.services.iter().zip(current_objects) {
             let name = &service.name;
-            let skipped = |reason| StackWarning::Skipped {
-                kind: StackObject::Service,
-                name: name.clone(),
-                reason,
-            };
+            let skipped = |reason: SkipReason| reason.warning(StackObject::Service, name);
             match current {
                 ReadBack::Found(_) if service.id.is_none() => {
                     recording.warnings.push(skipped(SkipReason::Recreated));
@@ -303,9 +296,7 @@ impl Recording {
                     with_force_update_of(&current.spec, &service.spec),
                 ),
                 ReadBack::NotFound if service.id.is_none() => {
-                    recording
-                        .warnings
-                        .push(StackWarning::CredentialsLost { service: name.clone() });
+                    recording.warnings.push(credentials_lost(name));
                     recording.writes.push(RecordedWrite {
                         kind: StackObject::Service,
                         target: WriteTarget::New(String::new()),
@@ -376,7 +367,7 @@ impl Recording {
                 _ => name_of(&write.body),
             };
             let reason = reason(self, write, name)?;
-            Some((index, StackWarning::Skipped { kind: write.kind, name: name.into(), reason }))
+            Some((index, reason.warning(write.kind, name)))
         });
         for (index, warning) in skipped.collect::<Vec<_>>().into_iter().rev() {
             self.writes.remove(index);
@@ -469,11 +460,24 @@ pub(super) fn with_renewed_references<'r>(
             continue;
         }
         let recording = recording.to_mut();
-        let service = name_of(&body).to_owned();
-        recording.warnings.push(StackWarning::ReferencesRenewed { service, objects: renewed });
+        let service = name_of(&body);
+        let objects = renewed.join(" and ");
+        let text =
+            format!("{service} uses the current {objects}, because the original was removed.");
+        recording
+            .warnings
+            .push(Warning::caution(WarningId::ReferencesRenewed, text).about(service));
         recording.writes[index].body = body;
     }
     recording
+}
+
+/// Returns the warning for a `service` that is recreated from its last spec.
+pub fn credentials_lost(service: &str) -> Warning {
+    let text = format!(
+        "{service} is recreated without registry credentials, because skep never stores them."
+    );
+    Warning::caution(WarningId::CredentialsLost, text).about(service)
 }
 
 /// Converts a document to the format of an engine response.

@@ -10,7 +10,7 @@ use skep_cluster::{
 };
 
 use super::{
-    Blocker, KnownObjects, RecordedWrite, Recording, StackWarning, WriteTarget,
+    Blocker, KnownObjects, RecordedWrite, Recording, WriteTarget,
     kept_secrets::{created_at, rotation_kept},
     secret_hashes::{
         HASH_LABEL, copy_hashes, is_rotated_version, label, mark_as_successor, replaced_hashes,
@@ -18,7 +18,10 @@ use super::{
     },
 };
 use crate::{
-    plan::object::{id_of, name_of},
+    plan::{
+        object::{id_of, name_of},
+        risk::{Warning, WarningId},
+    },
     spec::StackObject,
 };
 
@@ -229,10 +232,10 @@ impl Recording {
                 let id = format!("rotated-{}-{version}", kind.as_str());
                 write.target = WriteTarget::New(id.clone());
                 set_family(&mut write.body, &name);
-                let new_name = version.clone();
-                self.warnings.push(StackWarning::Rotated { kind, name: name.clone(), new_name });
-                if !self.warnings.contains(&StackWarning::BreaksDockerDeploy) {
-                    self.warnings.push(StackWarning::BreaksDockerDeploy);
+                self.warnings.push(rotation_note(kind, &name, &version));
+                let warning = breaks_docker_deploy();
+                if !self.warnings.contains(&warning) {
+                    self.warnings.push(warning);
                 }
                 (id, version)
             }
@@ -257,6 +260,18 @@ impl Recording {
         }
         self.command = command_with_versions(&self.command);
     }
+}
+
+pub(super) fn rotation_note(kind: StackObject, name: &str, new_name: &str) -> Warning {
+    let text = format!("{new_name} replaces {} {name}, which is not removed.", kind.as_str());
+    Warning::note(WarningId::Rotated, text)
+}
+
+/// Warns that the Compose files no longer name the version that the services use.
+pub(super) fn breaks_docker_deploy() -> Warning {
+    let text = "After this, `docker stack deploy` fails if the file has the new content, and \
+                otherwise reverts the rotation. Use `skep stack deploy`.";
+    Warning::caution(WarningId::BreaksDockerDeploy, text)
 }
 
 /// Turns a recorded command into a comment. It would fail, or return to the original objects.

@@ -6,14 +6,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use skep_cluster::{Store, spec::items};
 
-use super::{StackChange, StackWarning};
-use crate::{plan::effects::Uptime, spec::StackObject};
+use super::StackChange;
+use crate::{
+    plan::{
+        effects::Uptime,
+        risk::{Warning, WarningId},
+    },
+    spec::StackObject,
+};
 
 /// The servers of each service, among the services that a rotation updates.
 type Servers = BTreeMap<String, BTreeSet<String>>;
 
 /// Sets the round in which each service is written, and warns about the clients that may fail.
-pub(super) fn plan_rounds(changes: &mut [StackChange], store: &Store) -> Vec<StackWarning> {
+pub(super) fn plan_rounds(changes: &mut [StackChange], store: &Store) -> Vec<Warning> {
     let is_secret = changes.iter().any(|change| change.kind == StackObject::Secret);
     let written = changes.iter().filter(|change| change.is_service_write());
     let names: BTreeSet<String> = written.map(|change| change.name.clone()).collect();
@@ -31,7 +37,9 @@ pub(super) fn plan_rounds(changes: &mut [StackChange], store: &Store) -> Vec<Sta
 
     let mut warnings = Vec::from_iter(warn_about_clients(changes, &servers));
     if rounds.len() > 1 {
-        warnings.push(StackWarning::WaitsBetweenSteps);
+        let text =
+            "Each step must converge before the next one starts. Keep skep running until then.";
+        warnings.push(Warning::note(WarningId::WaitsBetweenSteps, text));
     }
     warnings
 }
@@ -42,7 +50,7 @@ pub(super) fn warn_about_deploy(
     changes: &mut [StackChange],
     excluded: &[String],
     store: &Store,
-) -> Vec<StackWarning> {
+) -> Vec<Warning> {
     let mut users: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for change in changes.iter().filter(|change| change.is_service_write()) {
         for id in replaced_secrets(change) {
@@ -65,7 +73,12 @@ pub(super) fn warn_about_deploy(
 
     let mut warnings = Vec::from_iter(warn_about_clients(changes, &servers));
     if !left_behind.is_empty() {
-        warnings.push(StackWarning::ExcludedKeepOldSecret(left_behind));
+        let text = format!(
+            "The old secret stays in {}, so connections to or from the services with the new one \
+             may fail.",
+            left_behind.join(", ")
+        );
+        warnings.push(Warning::caution(WarningId::ExcludedKeepOldSecret, text));
     }
     warnings
 }
@@ -82,7 +95,7 @@ fn replaced_secrets(change: &StackChange) -> impl Iterator<Item = &str> {
 }
 
 /// Marks the running services that have `servers` as failing until they restart, and names them.
-fn warn_about_clients(changes: &mut [StackChange], servers: &Servers) -> Option<StackWarning> {
+fn warn_about_clients(changes: &mut [StackChange], servers: &Servers) -> Option<Warning> {
     let mut clients = Vec::new();
     for change in changes.iter_mut().filter(|change| change.is_service_write()) {
         let has_servers = servers.get(&change.name).is_some_and(|own| !own.is_empty());
@@ -96,8 +109,12 @@ fn warn_about_clients(changes: &mut [StackChange], servers: &Servers) -> Option<
     }
 
     let their_servers = BTreeSet::from_iter(clients.iter().flat_map(|name| &servers[name]));
-    let servers = their_servers.into_iter().cloned().collect();
-    Some(StackWarning::ClientsKeepOldSecret { clients, servers })
+    let text = format!(
+        "Connections from {} to {} may fail until the clients have restarted with the new secret.",
+        clients.join(", "),
+        Vec::from_iter(their_servers.into_iter().cloned()).join(", ")
+    );
+    Some(Warning::caution(WarningId::ClientsKeepOldSecret, text))
 }
 
 /// Returns those of the services `among` that the service `name` connects to.

@@ -6,9 +6,7 @@ use serde_json::Value;
 use skep_base::{sort::SharedSort, text::pluralize};
 use skep_cluster::{Drift, Store, rotation_base_name, spec::without_image_label};
 
-use super::{
-    StackChange, StackPlan, StackWarning, image_changes::is_same_tag, rotate::reference_fields,
-};
+use super::{StackChange, StackPlan, image_changes::is_same_tag, rotate::reference_fields};
 use crate::{
     plan::{
         object::policy::set_policy,
@@ -16,6 +14,7 @@ use crate::{
             ChangeKind, Level, Reverted, RowChange, ServiceRow, StackScope, Verdict,
             outline::sort_rows,
         },
+        risk::Details,
     },
     spec::StackObject,
 };
@@ -39,11 +38,11 @@ impl StackPlan {
             self.scope = StackScope::of_rows(&self.rows, store);
         }
 
-        let risks = Vec::from_iter(self.risks());
+        let warnings = Vec::from_iter(self.all_warnings());
         self.verdict = Verdict::of_table(
             self.verdict_counts(),
             &self.rows,
-            &risks,
+            &warnings,
             self.scope.as_ref(),
             store,
         );
@@ -92,7 +91,7 @@ impl StackPlan {
             uptime: change.uptime,
             endangers_data: false,
         };
-        change.warnings.iter().filter_map(StackWarning::risk).for_each(|risk| row.add_risk(risk));
+        change.warnings.iter().for_each(|warning| row.add_warning(warning));
         row
     }
 
@@ -204,7 +203,7 @@ fn align_versions(kind: StackObject, before: &mut Value, after: &Value) -> Vec<(
 impl StackChange {
     fn undoes_rotation_of(&self, version: &str) -> bool {
         self.warnings.iter().any(
-            |warning| matches!(warning, StackWarning::UndoesRotation { current, .. } if current == version),
+            |warning| matches!(&warning.details, Some(Details::UndoneRotation { current, .. }) if current == version),
         )
     }
 

@@ -2,12 +2,13 @@
 
 use serde_json::{Value, json};
 use skep_base::text::pluralize;
-use skep_cluster::{Store, spec::same_spec};
+use skep_cluster::{Service, Store, spec::same_spec};
 
-use super::{
-    RecordedWrite, Recording, StackChange, StackWarning, WriteTarget, scheduled::leave_runs_alone,
+use super::{RecordedWrite, Recording, StackChange, WriteTarget, scheduled::leave_runs_alone};
+use crate::plan::{
+    review::outline::new_service,
+    risk::{Warning, WarningId, short_digest},
 };
-use crate::plan::review::outline::new_service;
 use crate::{
     plan::{
         change::{CanaryError, Change, canary::with_canary_policy},
@@ -22,7 +23,6 @@ use crate::{
             policy::{has_canary_policy, set_policy, update_policy},
         },
         review::{StackAction, outline::named_differences},
-        risk::Risk,
     },
     spec::{StackObject, image::drops_only_digest},
 };
@@ -57,7 +57,7 @@ pub(super) fn plan_service(
             change.task_summary = describe_stopped_tasks(running);
             change.is_dangerous = true;
             if running > 0 && !mode_of(&change.before).ends_with("-job") {
-                change.warnings.push(Risk::ServiceRemoved.into());
+                change.warnings.push(effects::service_removed());
             }
             change.add_risks(assess_removal(&id.as_str().into(), store));
             return Some(change);
@@ -102,7 +102,9 @@ pub(super) fn plan_service(
     change.warnings.extend(digest_warning);
     if change.action == StackAction::Unchanged {
         if mode_of(&change.after).ends_with("-job") {
-            change.warnings.push(StackWarning::UnchangedJob);
+            let text =
+                "Unlike Docker, skep does not rerun an unchanged job. Force an update to run it.";
+            change.warnings.push(Warning::note(WarningId::UnchangedJob, text));
         }
         // The result of a scheduled run is not that of the deploy.
         if let Some(service) = store.service(&id.as_str().into())
@@ -110,12 +112,7 @@ pub(super) fn plan_service(
             && !store.is_converged(service)
         {
             change.is_unconverged = true;
-            let missing = store.service_progress(service);
-            change.warnings.push(if missing.is_satisfied() {
-                StackWarning::UpdateInProgress
-            } else {
-                StackWarning::TasksMissing { running: missing.running, desired: missing.desired }
-            });
+            change.warnings.push(not_converged(service, store));
         }
         return Some(change);
     }
@@ -126,9 +123,12 @@ pub(super) fn plan_service(
         change.restarts = Some(running);
         let starts = predict_start(&mut change, id, recording, store);
         change.task_summary = format!("{}, and {starts}", describe_stopped_tasks(running));
-        let from = mode_of(&change.before);
-        let to = mode_of(&change.after);
-        change.warnings.push(StackWarning::ModeChange { from, to });
+        let text = format!(
+            "The service is down while it is recreated. The engine can't change its mode ({} → {}).",
+            mode_of(&change.before),
+            mode_of(&change.after)
+        );
+        change.warnings.push(Warning::danger(WarningId::ModeChange, text).lasting());
         // The prediction for the new service already has the risks to the data.
         change.uptime = change.uptime.min(assess_removal(&id.as_str().into(), store).uptime);
         let replaced = store.service(&id.as_str().into()).map_or(Uptime::DownBriefly, |service| {
@@ -161,25 +161,24 @@ pub(super) fn plan_service(
         let running = store.tally(&id.as_str().into()).running;
         let is_replaced = restarts > 0 || mode_of(&change.after).ends_with("-job");
         if running > 0 && is_replaced {
-            change.warnings.push(StackWarning::InterruptsMigration);
+            let text = "The previous run has not completed, and is interrupted.";
+            change.warnings.push(Warning::danger(WarningId::InterruptsMigration, text).lasting());
         }
         prediction
-            .risks
-            .retain(|risk| !matches!(risk, Risk::OneShotRerun { .. } | Risk::JobRerun { .. }));
+            .warnings
+            .retain(|warning| !matches!(warning.id, WarningId::OneShotRerun | WarningId::JobRerun));
     }
     change.add_risks(prediction);
     change.desired_tasks = change_kind.update(&document, &change.after).desired_tasks(store);
     if let Some(monitor) =
         recording.watch.filter(|_| effects::replaces_tasks(&document, &change.after))
     {
-        let single_task_warning = (supports_canary && change.desired_tasks == 1)
-            .then(|| Risk::CanaryHasOneTask { monitor }.into());
-        change.warnings.extend(
-            canary_spec
-                .err()
-                .map(|reason| StackWarning::CanarySkipped(reason.to_string()))
-                .or(single_task_warning),
-        );
+        if let Err(reason) = canary_spec {
+            let warning = Warning::caution(WarningId::CanarySkipped, reason.to_string());
+            change.warnings.push(warning.lasting());
+        } else if supports_canary && change.desired_tasks == 1 {
+            change.warnings.push(effects::single_canary_note(monitor));
+        }
     }
     if restarts > 0 {
         let task_fields = |spec: &Value| {
@@ -192,6 +191,17 @@ pub(super) fn plan_service(
         change.restarts_only_for_image = differs_only_in_image(&change.before, &change.after);
     }
     Some(change)
+}
+
+fn not_converged(service: &Service, store: &Store) -> Warning {
+    let progress = store.service_progress(service);
+    if progress.is_satisfied() {
+        let text = "Not converged: the last update is unfinished.";
+        return Warning::caution(WarningId::UpdateUnfinished, text);
+    }
+    let text =
+        format!("Not converged: {} of {} tasks are running.", progress.running, progress.desired);
+    Warning::caution(WarningId::TasksMissing, text)
 }
 
 /// Returns true if `write` gives a job, a finished one-shot or a scheduled service a new run.
@@ -242,11 +252,7 @@ fn resolve_network_ids(spec: &mut Value, recording: &Recording) {
 
 /// Keeps the current digest of an unchanged image that the registry could not resolve. Otherwise, a
 /// registry outage would restart every task.
-fn keep_digest(
-    submitted: &mut Value,
-    before: &Value,
-    recording: &Recording,
-) -> Option<StackWarning> {
+fn keep_digest(submitted: &mut Value, before: &Value, recording: &Recording) -> Option<Warning> {
     let image =
         |spec: &Value| spec["TaskTemplate"]["ContainerSpec"]["Image"].as_str().map(str::to_owned);
     let requested = image(submitted)?;
@@ -257,11 +263,11 @@ fn keep_digest(
     }
     let (_, reason) = recording.unresolved.iter().find(|(name, _)| *name == requested)?;
     set_field(submitted, &["TaskTemplate", "ContainerSpec", "Image"], current.as_str()).ok()?;
-    Some(StackWarning::DigestKept {
-        image: requested,
-        digest: digest.to_owned(),
-        cause: reason.clone(),
-    })
+    let text = format!(
+        "{requested} stays at {}…, because the registry returned no digest ({reason}).",
+        short_digest(digest)
+    );
+    Some(Warning::caution(WarningId::DigestKept, text).lasting())
 }
 
 /// Keeps the platforms of an unchanged image. They come from the registry along with the digest.
@@ -325,7 +331,7 @@ impl StackChange {
     fn add_risks(&mut self, prediction: Prediction) {
         self.is_dangerous |= prediction.is_dangerous();
         self.uptime = self.uptime.min(prediction.uptime);
-        self.warnings.extend(prediction.risks.into_iter().map(StackWarning::from));
+        self.warnings.extend(prediction.warnings);
         self.query.merge(prediction.query);
     }
 }

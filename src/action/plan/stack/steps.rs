@@ -24,7 +24,7 @@ use crate::{
             command::{quote_arg, update_command},
         },
         review::{ApprovalError, Approved, Confirmation, StackAction},
-        risk::Risk,
+        risk::WarningId,
     },
     spec::{StackObject, mask_text},
 };
@@ -203,10 +203,7 @@ impl StackPlan {
             command,
             evictions: Vec::new(),
             is_migration: change.is_migration,
-            stops_first: change
-                .warnings
-                .iter()
-                .any(|w| matches!(w.risk(), Some(Risk::StopsFirst { .. }))),
+            stops_first: change.warnings.iter().any(|w| w.id == WarningId::StopsFirst),
             needed_by: change.needed_by.clone(),
             private_values: self.private_values.clone(),
         }

@@ -6,11 +6,11 @@ use skep_base::{
 };
 use skep_cluster::spec::field_label;
 
-use super::{Blocker, StackChange, StackPlan, StackWarning};
+use super::{Blocker, StackChange, StackPlan, notices::is_marked_in_table};
 use crate::{
     plan::{
-        review::{ObjectChange, OutlineLine, PlanOutline, StackAction, Suggestion},
-        risk::Risk,
+        review::{ObjectChange, OutlineLine, PlanOutline, StackAction},
+        risk::{Suggestion, Warning, WarningId},
     },
     spec::StackObject,
 };
@@ -29,10 +29,13 @@ impl StackPlan {
             blockers: self.blockers.iter().map(blocker).collect(),
             warnings: self.notices(),
             losses: self.losses(),
-            losses_if_detached: self.risks().filter_map(Risk::loss_if_detached).collect(),
+            losses_if_detached: self
+                .all_warnings()
+                .filter_map(|w| w.loss_if_detached.clone())
+                .collect(),
             not_checked: self.not_checked.clone(),
             services: self.rows.clone(),
-            suggestion: Suggestion::find(self.risks()),
+            suggestion: Suggestion::find(self.all_warnings()),
             commands: if self.is_standalone() { self.commands() } else { Vec::new() },
             confirm: self.can_be_applied().then(|| self.confirm.clone()),
             confirm_name: Some(self.stack.clone()),
@@ -78,20 +81,19 @@ impl StackPlan {
         }
 
         // The order of a rotation matters to the user only if some services depend on others.
-        let has_clients = |w: &StackWarning| matches!(w, StackWarning::ClientsKeepOldSecret { .. });
-        if self.warnings.iter().any(has_clients) {
+        if self.has_warning(WarningId::ClientsKeepOldSecret) {
             outline.changes.extend(self.order_lines());
         } else {
             outline.details.extend(self.order_lines());
         }
     }
 
-    pub(super) fn all_warnings(&self) -> impl Iterator<Item = &StackWarning> {
+    pub(super) fn all_warnings(&self) -> impl Iterator<Item = &Warning> {
         self.changes.iter().flat_map(|change| &change.warnings).chain(&self.warnings)
     }
 
-    pub(super) fn risks(&self) -> impl Iterator<Item = &Risk> {
-        self.all_warnings().filter_map(StackWarning::risk)
+    pub(super) fn has_warning(&self, id: WarningId) -> bool {
+        self.all_warnings().any(|warning| warning.id == id)
     }
 
     /// Returns true if some service has more than one task, so that a canary can
@@ -114,8 +116,7 @@ impl StackPlan {
         if !self.has_changes() && self.changes.iter().any(StackChange::is_written) {
             return "nothing to change; a deploy only records the current images".into();
         }
-        let is_uncertain = self.all_warnings().any(|w| *w == StackWarning::SecretNotCompared);
-        if !self.has_changes() && is_uncertain {
+        if !self.has_changes() && self.has_warning(WarningId::SecretNotCompared) {
             return "nothing to change unless a secret differs from its file".into();
         }
         if !self.has_changes() && !self.excluded.is_empty() {
@@ -182,13 +183,13 @@ impl StackChange {
             effects.push(format!("restart caused by: {}", self.restart_fields()));
         }
         effects.extend((!self.task_summary.is_empty()).then(|| self.task_summary.clone()));
-        let reverts = self.warnings.iter().filter(|warning| warning.is_marked_in_table());
+        let reverts = self.warnings.iter().filter(|warning| is_marked_in_table(warning));
         effects.extend(reverts.map(ToString::to_string));
         effects
     }
 
-    pub(super) fn reverted_drift(&self) -> Option<&StackWarning> {
-        self.warnings.iter().find(|warning| matches!(warning, StackWarning::RevertsDrift { .. }))
+    pub(super) fn reverted_drift(&self) -> Option<&Warning> {
+        self.warnings.iter().find(|warning| warning.id == WarningId::RevertsDrift)
     }
 
     /// Lists the fields that cause tasks to be replaced.

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
+use skep_base::text::name_list;
 use skep_cluster::{
     Node, STACK_LABEL, Store,
     hosts::NodeQuery,
@@ -12,8 +13,14 @@ use skep_cluster::{
     volumes::Provider,
 };
 
-use super::{RecordedWrite, Recording, StackWarning, Unmet};
-use crate::{plan::object::name_of, spec::StackObject};
+use super::{RecordedWrite, Recording};
+use crate::{
+    plan::{
+        object::name_of,
+        risk::{Warning, WarningId},
+    },
+    spec::StackObject,
+};
 
 /// The options of a volume, and its driver under the key `driver`.
 type Options = BTreeMap<String, String>;
@@ -33,7 +40,7 @@ pub(super) fn keep_volume_options(
     recording: &Recording,
     query: &mut NodeQuery,
     store: &Store,
-) -> Vec<StackWarning> {
+) -> Vec<Warning> {
     let objects = &recording.known_objects;
     let own = objects.by_name(StackObject::Service, name_of(&write.body));
     let services = own.into_iter().chain(objects.of_kind(StackObject::Service));
@@ -73,11 +80,7 @@ pub(super) fn keep_volume_options(
         }
         holders.sort_unstable();
         let options = differing_names(&outdated, &desired);
-        warnings.push(StackWarning::Unmet(Unmet::VolumeOptions {
-            volume,
-            options,
-            nodes: holders,
-        }));
+        warnings.push(kept_options_warning(&volume, &options.join(", "), &holders));
     }
     warnings
 }
@@ -144,4 +147,21 @@ fn copy_driver_config(source: &Value, mount: &mut Value) {
 fn differing_names(old: &Options, new: &Options) -> Vec<String> {
     let added = new.keys().filter(|name| !old.contains_key(*name));
     old.keys().chain(added).filter(|name| old.get(*name) != new.get(*name)).cloned().collect()
+}
+
+/// Warns that the existing `volume` keeps its `options`. `nodes` are known to have it.
+fn kept_options_warning(volume: &str, options: &str, nodes: &[String]) -> Warning {
+    let text = if nodes.is_empty() {
+        format!(
+            "Volume {volume} keeps its old options ({options}). To replace it, give it a new name, \
+             or remove its services and then the volume on every node."
+        )
+    } else {
+        format!(
+            "Volume {volume} keeps its old options ({options}) on {}. To replace it, give it a new \
+             name, or stop its services and remove it there.",
+            name_list(nodes)
+        )
+    };
+    Warning::caution(WarningId::VolumeOptionsKept, text).about(volume)
 }

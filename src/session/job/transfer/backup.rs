@@ -15,8 +15,9 @@ use rustix::{
     io::Errno,
 };
 use skep_action::plan::{
-    task::{TaskPlan, TaskWarning},
-    transfer::{ArchiveInfo, Backup, SecondFile, TransferWarning, backup_command},
+    Warning, WarningId,
+    task::TaskPlan,
+    transfer::{ArchiveInfo, Backup, SecondFile, backup_command, soften_doubt},
 };
 use skep_base::text::{format_bytes, pluralize};
 use tempfile::NamedTempFile;
@@ -120,23 +121,15 @@ pub fn review_output(backup: &Backup, plan: &mut TaskPlan) -> Result<()> {
     // Soften the warning if the existing archive records this volume as its source. A backup of
     // another copy never overwrites such an archive.
     if read_existing(path)?.is_some_and(|old| backup.is_of_same_volume(&old)) {
-        for warning in warnings.iter_mut() {
-            if let TaskWarning::Transfer(TransferWarning::DataLeftBehind {
-                nodes,
-                is_certain: false,
-            }) = warning
-            {
-                *warning = TaskWarning::Transfer(TransferWarning::MayLackData(nodes.clone()));
-            }
-        }
+        warnings.iter_mut().for_each(soften_doubt);
     }
     if let Some(second) = backup.second_file(true, read_existing)? {
         *command = backup_command(&backup.volume, Some(&second.path));
         for (_, file) in details.iter_mut().filter(|(key, _)| *key == "to") {
             *file = second.path.display().to_string();
         }
-        warnings.retain(|w| !matches!(w, TaskWarning::Transfer(TransferWarning::Pinned { .. })));
-        warnings.push(TaskWarning::Transfer(TransferWarning::SecondFile(second)));
+        warnings.retain(|w| w.id != WarningId::PinnedToCopy);
+        warnings.push(Warning::note(WarningId::SecondFile, format!("{second}.")));
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use flate2::bufread::MultiGzDecoder;
 use skep_action::plan::transfer::{
-    ArchiveInfo, Destination, Existing, Restore, TransferRefusal, TransferWarning,
+    ArchiveInfo, Destination, Existing, Restore, TransferRefusal, stays_down,
 };
 use skep_base::text::{clean, name_list, truncate_message};
 use skep_cluster::{
@@ -145,7 +145,7 @@ impl Run<'_> {
         };
         self.clean_up_helpers(site).await;
         for service in restore.given_up.iter().filter(|_| result.is_ok()) {
-            self.context.warn(TransferWarning::StaysDown(service.clone()).to_string()).await;
+            self.context.warn(stays_down(service).text).await;
         }
         result.map(|()| format!("restored {volume} on {} ({})", site.name, describe(&manifest)))
     }

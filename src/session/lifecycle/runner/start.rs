@@ -5,7 +5,7 @@ use std::time::Duration;
 use skep_action::{
     follow::{ActionTracker, MaintenanceTracker, Phase},
     plan::{
-        Approved, Plan, Risk, Step, Target,
+        Approved, Plan, Step, Target, WarningId,
         maintenance::{ApprovedMaintenance, Failure},
     },
 };
@@ -92,7 +92,7 @@ impl Runner {
         for step in &plan.steps {
             let mut follow = ActionTracker::new(step, now);
             follow.expects_shortage = plan.warnings.iter().any(|warning| {
-                matches!(warning.risk, Risk::Unschedulable(_))
+                warning.id == WarningId::Unschedulable
                     && warning.object.as_ref().is_none_or(|name| *name == step.name)
             });
             self.follow(follow);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use skep::{
     action::{
-        plan::{Recording, Risk, Severity, StackPlan, StackWarning, Warning, WriteTarget},
+        plan::{Recording, Severity, StackPlan, Warning, WarningId, WriteTarget},
         spec::StackObject,
     },
     cluster::{
@@ -19,6 +19,7 @@ use skep::{
 use crate::{
     cluster_fixture::NOW,
     compose::stacks::{recording, sent_spec, stored, swarm, write},
+    expected_warning::{ExpectedWarning, assert_warnings, expected},
 };
 
 /// Returns `spec` with `fields` in its container spec.
@@ -29,27 +30,22 @@ fn with(mut spec: Value, fields: &Value) -> Value {
     spec
 }
 
-fn warnings(recording: &Recording, store: &Store) -> Vec<StackWarning> {
+fn warnings(recording: &Recording, store: &Store) -> Vec<Warning> {
     let plan = StackPlan::new(ClusterNo(0), recording, store);
     plan.changes.into_iter().flat_map(|change| change.warnings).chain(plan.warnings).collect()
 }
 
 /// Returns the risks that this file tests.
-fn risks(recording: &Recording, store: &Store) -> Vec<Risk> {
-    let risk = |warning| match warning {
-        StackWarning::Service(Warning { risk, .. }) => matches!(
-            risk,
-            Risk::FaultInSpec { .. }
-                | Risk::BindSourceMissing { .. }
-                | Risk::ImageForOtherPlatform { .. }
-                | Risk::SubnetHidesNode { .. }
-                | Risk::SubnetOverlaps { .. }
-                | Risk::SubnetTooSmall { .. }
-        )
-        .then_some(risk),
-        _ => None,
-    };
-    warnings(recording, store).into_iter().filter_map(risk).collect()
+fn risks(recording: &Recording, store: &Store) -> Vec<Warning> {
+    let tested = [
+        WarningId::FaultInSpec,
+        WarningId::BindSourceMissing,
+        WarningId::ImageForOtherPlatform,
+        WarningId::SubnetHidesNode,
+        WarningId::SubnetOverlaps,
+        WarningId::SubnetTooSmall,
+    ];
+    warnings(recording, store).into_iter().filter(|warning| tested.contains(&warning.id)).collect()
 }
 
 /// Returns a deploy that sets `fields` in the container spec of `shop_web`.
@@ -57,12 +53,12 @@ fn deploy(fields: &Value) -> Recording {
     recording(with(sent_spec(), fields), stored())
 }
 
-fn faults(fields: &Value) -> Vec<SpecFault> {
-    let fault = |risk| match risk {
-        Risk::FaultInSpec { fault, .. } => fault,
-        other => panic!("{other:?}"),
-    };
-    risks(&deploy(fields), &swarm().store()).into_iter().map(fault).collect()
+fn faults(fields: &Value) -> Vec<Warning> {
+    risks(&deploy(fields), &swarm().store())
+}
+
+fn fault(fault: SpecFault) -> ExpectedWarning {
+    expected!(FaultInSpec, fault)
 }
 
 /// Returns a store in which the nodes `m1` and `n2` have reported `contents`.
@@ -89,10 +85,13 @@ fn health_check_that_calls_its_own_service_is_reported() {
         ("test -f /ready && nc -z ${HOST} 80", "web"),
     ] {
         let expected = SpecFault::HealthCheckCallsOwnName { host: host.into() };
-        assert_eq!(faults(&shell_check(script)), [expected], "{script}");
+        assert_warnings(&faults(&shell_check(script)), [fault(expected)]);
     }
     let exec_form = json!({ "Healthcheck": { "Test": ["CMD", "curl", "https://u:p@web"] } });
-    assert_eq!(faults(&exec_form), [SpecFault::HealthCheckCallsOwnName { host: "web".into() }]);
+    assert_warnings(
+        &faults(&exec_form),
+        [fault(SpecFault::HealthCheckCallsOwnName { host: "web".into() })],
+    );
 }
 
 #[test]
@@ -137,7 +136,7 @@ fn secret_path_is_reported_unless_something_supplies_it() {
     let variable = json!(["DB_PASSWORD_FILE=/run/secrets/db", "LOG_FILE=/var/log/app"]);
     let misnamed = json!({ "Env": variable, "Secrets": secret("pw", "0", "0", 0o444) });
     let expected = SpecFault::SecretFileNotMounted { variable: "DB_PASSWORD_FILE".into() };
-    assert_eq!(faults(&misnamed), [expected]);
+    assert_warnings(&faults(&misnamed), [fault(expected)]);
     for (field, supplier) in [
         ("Secrets", secret("db", "0", "0", 0o444)),
         ("Secrets", secret("/run/secrets/db", "0", "0", 0o444)),
@@ -167,7 +166,8 @@ fn secret_is_unreadable_only_if_no_reading_of_the_user_has_access() {
         ("1000", "0", "7", 0o440, false),
     ] {
         let found = faults(&json!({ "User": user, "Secrets": secret("pw", uid, gid, mode) }));
-        let is_reported = matches!(found[..], [SpecFault::SecretUnreadable { .. }]);
+        let is_reported =
+            found.len() == 1 && expected!(FaultInSpec, "can't read secret").is_in(&found);
         assert_eq!(is_reported, is_unreadable, "{user} {uid}:{gid} {mode:o}");
     }
 }
@@ -186,10 +186,7 @@ fn has_image(arch: &str, user: &str) -> NodeContents {
 fn user_of_the_image_counts_if_the_spec_has_none() {
     let recording = deploy(&json!({ "Image": "web:2", "Secrets": secret("pw", "0", "0", 0o400) }));
     let found = |user| risks(&recording, &store_with([(); 2].map(|()| has_image("amd64", user))));
-    assert!(matches!(
-        found("472")[..],
-        [Risk::FaultInSpec { fault: SpecFault::SecretUnreadable { .. }, .. }]
-    ));
+    assert_warnings(&found("472"), [expected!(FaultInSpec, "user 472 can't read secret")]);
     assert_eq!(found(""), []);
 }
 
@@ -198,13 +195,9 @@ fn image_for_another_architecture_names_the_nodes_that_have_it() {
     let recording = deploy(&json!({ "Image": "web:2" }));
     let found =
         |arch| risks(&recording, &store_with([has_image("amd64", ""), has_image(arch, "")]));
-    let expected = Risk::ImageForOtherPlatform {
-        service: "shop_web".into(),
-        image: "web:2".into(),
-        architecture: "arm64".into(),
-        nodes: vec!["n2".into()],
-    };
-    assert_eq!(found("arm64"), [expected]);
+    let expected =
+        expected!(ImageForOtherPlatform, "shop_web", "on n2 without", "web:2", "for arm64");
+    assert_warnings(&found("arm64"), [expected]);
     for harmless in ["amd64", "386", ""] {
         assert_eq!(found(harmless), [], "{harmless}");
     }
@@ -220,10 +213,8 @@ fn bind_source_is_reported_only_where_it_is_known_to_be_missing() {
         ..NodeContents::default()
     };
     let missing_on_n2 = store_with([path(Some(true)), path(Some(false))]);
-    let service = "shop_web".into();
-    let nodes = vec!["n2".into()];
-    let expected = Risk::BindSourceMissing { service, path: "/srv/db".into(), nodes };
-    assert_eq!(risks(&deploy(&bind), &missing_on_n2), [expected]);
+    let expected = expected!(BindSourceMissing, "shop_web", "on n2, where /srv/db does");
+    assert_warnings(&risks(&deploy(&bind), &missing_on_n2), [expected]);
 
     let mut pinned = with(sent_spec(), &bind);
     pinned["TaskTemplate"]["Placement"]["Constraints"] = json!(["node.hostname==m1"]);
@@ -250,7 +241,7 @@ fn on_new_network(driver: &str, subnet: &str, replicas: u64) -> Recording {
 #[test]
 fn overlay_subnet_must_not_cover_the_nodes() {
     let found = |driver, subnet| risks(&on_new_network(driver, subnet, 2), &swarm().store());
-    assert!(matches!(found("overlay", "10.0.0.0/24")[..], [Risk::SubnetHidesNode { .. }]));
+    assert_warnings(&found("overlay", "10.0.0.0/24"), [expected!(SubnetHidesNode)]);
     assert_eq!(found("overlay", "10.9.0.0/24"), []);
     assert_eq!(found("macvlan", "10.0.0.0/24"), []);
 }
@@ -259,8 +250,8 @@ fn overlay_subnet_must_not_cover_the_nodes() {
 fn subnet_needs_an_address_for_each_task_virtual_ip_and_node() {
     let found = |tasks| risks(&on_new_network("overlay", "10.9.0.0/29", tasks), &swarm().store());
     assert_eq!(found(2), []);
-    let expected = Risk::SubnetTooSmall { network: "shop_new".into(), needed: 6, capacity: 5 };
-    assert_eq!(found(3), [expected]);
+    let expected = expected!(SubnetTooSmall, "shop_new has 5 addresses", "at least 6");
+    assert_warnings(&found(3), [expected]);
 }
 
 #[test]
@@ -272,10 +263,7 @@ fn existing_subnet_counts_the_other_services_and_only_warns_about_growth() {
         sent["Mode"]["Replicated"]["Replicas"] = replicas.into();
         risks(&recording(sent, stored()), &store)
     };
-    assert_eq!(
-        found(3),
-        [Risk::SubnetTooSmall { network: "back".into(), needed: 16, capacity: 13 }]
-    );
+    assert_warnings(&found(3), [expected!(SubnetTooSmall, "back has 13 addresses", "at least 16")]);
     assert_eq!(found(1), []);
 }
 
@@ -285,26 +273,24 @@ fn quotes_are_reported_only_for_new_values_from_an_env_file() {
     let quoted = |file: &str, before: Value| {
         let mut recording = recording(with(sent_spec(), &env), before);
         recording.note_env_files(&[&serde_norway::from_str(file).unwrap()]);
-        warnings(&recording, &swarm().store()).into_iter().find_map(|warning| match warning {
-            StackWarning::QuotesKept(QuotedVariables(names)) => Some(names),
-            _ => None,
-        })
+        let warnings = warnings(&recording, &swarm().store());
+        expected!(QuotesKept).find(&warnings).map(ToString::to_string)
     };
     let file = "services: { web: { env_file: app.env, environment: [\"CSP='self'\"] } }";
-    assert_eq!(quoted(file, stored()), Some(vec!["A".to_owned()]));
+    assert_eq!(quoted(file, stored()), Some(QuotedVariables(vec!["A".to_owned()]).to_string()));
     assert_eq!(quoted(file, with(stored(), &env)), None);
     assert_eq!(quoted("services: { web: { image: web } }", stored()), None);
 }
 
 #[test]
 fn one_line_secret_with_a_newline_gets_a_note() {
-    let has_note = |base64: &str| {
+    let note = |base64: &str| {
         let mut recording = deploy(&json!({}));
         let secret = json!({ "Name": "shop_pw", "Data": base64 });
         recording.writes.push(write(StackObject::Secret, WriteTarget::New("s".into()), secret));
-        warnings(&recording, &swarm().store()).contains(&StackWarning::TrailingNewline)
+        let warnings = warnings(&recording, &swarm().store());
+        expected!(TrailingNewline).find(&warnings).map(|note| note.severity)
     };
     // These are "pw\n", "pw" and "a\nb\n".
-    assert_eq!(["cHcK", "cHc=", "YQpiCg=="].map(has_note), [true, false, false]);
-    assert_eq!(StackWarning::TrailingNewline.severity(), Severity::Note);
+    assert_eq!(["cHcK", "cHc=", "YQpiCg=="].map(note), [Some(Severity::Note), None, None]);
 }

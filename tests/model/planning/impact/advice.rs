@@ -83,7 +83,7 @@ fn each_piece_of_advice_clears_its_refusal() {
 
         let mut followed = 0;
         let mut setup = setup;
-        for advice in plan.warnings.iter().flat_map(|warning| warning.risk.advice()) {
+        for advice in plan.warnings.iter().flat_map(|warning| &warning.advice) {
             let additions = match advice {
                 Advice::Pin(pin) => vec![Addition::Constraint(pin.clone())],
                 Advice::Set(_, additions) => additions.clone(),

@@ -1,11 +1,12 @@
 //! Tests of the changes that may separate a task from its bind-mounted files.
 
 use skep::{
-    action::plan::{Change, Fix, Risk, ScaleTo},
+    action::plan::{Change, Fix, ScaleTo},
     cluster::hosts::{PathFacts, PathKind},
 };
 
 use super::{Setup, bind};
+use crate::expected_warning::{assert_warnings, expected};
 
 const PATH: &str = "/srv/db";
 
@@ -129,8 +130,8 @@ fn start_returns_to_the_node_with_the_files_unless_they_are_shared() {
     assert!(!unchecked().has_loss(&Change::Scale(ScaleTo::Exactly(0))));
 
     let stopped = unchecked().after(&Change::Stop);
-    let pin = Risk::StartPins { service: "db".into(), pin: "node.hostname==w1".into() };
-    assert_eq!(stopped.risks(&Change::Start), [pin]);
+    let pin = expected!(StartPins, "db", "node.hostname==w1");
+    assert_warnings(&stopped.risks(&Change::Start), [pin]);
     assert!(!stopped.has_loss(&Change::StartUnpinned));
 
     let shared = unchecked().label("skep.storage", "shared").after(&Change::Stop);

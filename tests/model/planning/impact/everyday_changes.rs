@@ -100,9 +100,9 @@ fn frequent_or_disabled_health_check_keeps_the_downtime_brief() {
 #[test]
 fn update_of_a_global_service_skips_the_paused_node() {
     let mut setup = Setup::global_with_paused_worker(&[]).checked();
-    let note = Risk::PausedNodesKeepOldSpec { service: "db".into(), nodes: vec!["w1".into()] };
-    assert_eq!(note.severity(), Severity::Note);
-    assert_eq!(setup.risks(&Change::Force), [note]);
+    let notes = setup.risks(&Change::Force);
+    assert_warnings(&notes, [expected!(PausedNodesKeepOldSpec, "db: w1 is paused")]);
+    assert_eq!(notes[0].severity, Severity::Note);
     assert!(!setup.plan(&Change::Force).has_several_tasks(), "only one task is replaced");
 
     setup.cluster.nodes[1].availability = Availability::Active;
@@ -114,7 +114,7 @@ fn update_of_a_global_service_skips_the_paused_node() {
 fn global_service_runs_nowhere_only_if_no_paused_node_keeps_its_task() {
     let mut setup = Setup::global_with_paused_worker(&[]).checked();
     setup.cluster.nodes[0].availability = Availability::Pause;
-    let is_shortage = |risk: &Risk| matches!(risk, Risk::Unschedulable(_));
+    let is_shortage = |risk: &Warning| risk.id == WarningId::Unschedulable;
     assert!(!setup.risks(&Change::Force).iter().any(is_shortage));
 
     let mut excluded = setup.spec.clone();
@@ -129,7 +129,7 @@ fn activation_replaces_only_a_task_that_an_update_has_skipped() {
 
     Arc::make_mut(&mut setup.cluster.tasks[0].spec).template += 1;
     let plan = setup.plan_for_worker("pause", Availability::Active);
-    assert_eq!(risks(&plan), [Risk::ActivationReplacesTasks { services: vec!["db".into()] }]);
+    assert_warnings(&risks(&plan), [expected!(ActivationReplacesTasks, "of db on")]);
 
     let outline = plan.outline(&setup.store());
     assert!(matches!(outline.services[0].uptime, Uptime::Up { up: 1, running: 2, .. }));
@@ -142,9 +142,8 @@ fn activation_notes_the_major_version_that_it_starts_on_the_data() {
     setup.cluster.last().image = "db:2".into();
     Arc::make_mut(&mut setup.cluster.tasks[0].spec).template += 1;
 
-    let note =
-        Risk::MajorVersionChanges { service: "db".into(), from: 1, to: 2, data: "data".into() };
-    assert!(risks(&setup.plan_for_worker("pause", Availability::Active)).contains(&note));
+    let note = expected!(MajorVersionChanges, "db", "version 1 to 2", "data in data");
+    assert!(note.is_in(&risks(&setup.plan_for_worker("pause", Availability::Active))));
 }
 
 fn ports(numbers: std::ops::Range<u64>, protocol: &str) -> impl Iterator<Item = Value> {
@@ -213,10 +212,11 @@ fn removal_that_matches_nothing_suggests_a_spelling_that_matches() {
         ("label-rm", "shop.teir", Some("shop.tier")),
         ("dns-rm", "192.0.2.1", None),
     ] {
-        let suggestion = expected.map(str::to_owned);
-        let note = Risk::RemovalMatchesNothing { flag, value: value.into(), suggestion };
-        assert_eq!(note.severity(), Severity::Note);
-        assert_eq!(notes(flag, value), [note]);
+        let found = notes(flag, value);
+        assert_warnings(&found, [expected!(RemovalMatchesNothing, format!("--{flag}"), value)]);
+        assert_eq!(found[0].severity, Severity::Note);
+        let suggestion = found[0].text.split_once(&format!("Did you mean --{flag} "));
+        assert_eq!(suggestion.map(|(_, value)| value.trim_matches(['\'', '?'])), expected);
         if let Some(expected) = expected {
             assert_eq!(notes(flag, expected), [], "--{flag} {expected}");
         }
@@ -259,18 +259,16 @@ fn major_version_is_noted_only_for_a_service_that_keeps_data() {
         let mut setup = Setup::new(1, mounts);
         setup.spec["TaskTemplate"]["ContainerSpec"]["Image"] = from.into();
         let mut risks = setup.risks(&Change::Image(to.into()));
-        risks.retain(|risk| matches!(risk, Risk::MajorVersionChanges { .. }));
+        risks.retain(|risk| risk.id == WarningId::MajorVersionChanges);
         risks
     };
-    let note = |from, to, data: &str| Risk::MajorVersionChanges {
-        service: "db".into(),
-        from,
-        to,
-        data: data.into(),
-    };
-    assert_eq!(note(16, 18, "data").severity(), Severity::Note);
-    assert_eq!(notes(&[volume()], "db:16.4", "db:18.6"), [note(16, 18, "data")]);
-    assert_eq!(notes(&[bind("/srv/db")], "db:17-alpine", "db:16"), [note(17, 16, "/srv/db")]);
+    let upgrade = notes(&[volume()], "db:16.4", "db:18.6");
+    assert_warnings(&upgrade, [expected!(MajorVersionChanges, "db", "16 to 18", "data in data")]);
+    assert_eq!(upgrade[0].severity, Severity::Note);
+    assert_warnings(
+        &notes(&[bind("/srv/db")], "db:17-alpine", "db:16"),
+        [expected!(MajorVersionChanges, "db", "back to major version 16", "17", "/srv/db")],
+    );
 
     for (from, to) in [
         ("db:16.4", "db:16.9"),

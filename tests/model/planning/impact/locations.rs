@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use skep::{
-    action::plan::{Change, LossCause, Risk, ScaleTo, Severity},
+    action::plan::{Change, LossCause, ScaleTo, Severity},
     cluster::{
         NodeId,
         hosts::{MountedVolume, PathFacts, PathKind},
@@ -11,6 +11,7 @@ use skep::{
 };
 
 use super::{NOW, Setup, bind, causes, volume};
+use crate::expected_warning::{assert_warnings, expected};
 
 const CONTAINER: &str = "c0ffee00c0ffee00";
 
@@ -152,7 +153,7 @@ fn first_deploy_warns_about_a_volume_without_a_pin() {
     };
     let unpinned = risks(Setup::new(1, &[]));
     assert_eq!(causes(&unpinned), [Some(LossCause::NotPinnedYet)]);
-    assert_eq!(unpinned[0].severity(), Severity::Caution);
+    assert_eq!(unpinned[0].severity, Severity::Caution);
     assert_eq!(risks(Setup::new(1, &[]).pinned()), []);
 }
 
@@ -161,8 +162,8 @@ fn label_on_the_containers_is_pointed_out() {
     let setup = Setup::new(1, &[]).edited(|spec| {
         spec["TaskTemplate"]["ContainerSpec"]["Labels"] = json!({ "skep.disposable": "true" });
     });
-    let misplaced = Risk::LabelOnContainers { service: "db".into(), label: "skep.disposable" };
-    assert_eq!(setup.risks(&Change::Force), [misplaced]);
+    let misplaced = expected!(LabelOnContainers, "skep.disposable of db");
+    assert_warnings(&setup.risks(&Change::Force), [misplaced]);
     assert_eq!(setup.label("skep.disposable", "true").risks(&Change::Force), []);
 }
 

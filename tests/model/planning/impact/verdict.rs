@@ -127,8 +127,8 @@ fn memory_limit_warns_only_if_a_task_uses_more() {
     assert!(setup.outline(&limit(&setup, 32)).not_checked.is_some());
     let node = setup.facts.nodes.get_mut(&NodeId::from("id-of-w1")).unwrap();
     node.memory.insert(container, 58 << 20);
-    let risk = Risk::MemoryLimitTooLow { service: "db".into(), limit: 32 << 20, usage: 58 << 20 };
-    assert_eq!(setup.risks(&limit(&setup, 32)), [risk]);
+    let risk = expected!(MemoryLimitTooLow, "db", "limit is 32 MiB", "uses 58 MiB");
+    assert_warnings(&setup.risks(&limit(&setup, 32)), [risk]);
     assert_eq!(setup.level(&limit(&setup, 32)), Level::Dangerous);
     assert_eq!(setup.risks(&limit(&setup, 64)), []);
 }
@@ -140,7 +140,7 @@ fn deploy_that_starts_a_service_during_its_backup_is_a_danger() {
     let interrupts = |current: Setup| {
         let recording = recording(running.spec.clone(), current.spec.clone());
         let plan = StackPlan::new(ClusterNo(0), &recording, &current.store());
-        plan.changes.iter().any(|c| c.warnings.contains(&StackWarning::InterruptsTransfer))
+        plan.changes.iter().any(|c| expected!(InterruptsTransfer).is_in(&c.warnings))
     };
     assert!(interrupts(stopped.clone().label("skep.transfer", "t1")));
     assert!(!interrupts(stopped));

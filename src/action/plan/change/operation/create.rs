@@ -11,7 +11,7 @@ use crate::{
             Document, Names, Profile, Refusal, Request, RolloutRole, Targets,
             command::create_command,
         },
-        risk::Risk,
+        risk::{Warning, WarningId},
     },
     spec::{
         Adjustment, StackObject,
@@ -60,21 +60,24 @@ impl Operation for Create<'_> {
 
     fn predict(&self, update: SpecUpdate<'_>, store: &Store) -> Prediction {
         let mut prediction = predict_new_service(update.after, "", &[], store);
-        prediction.risks.extend(shared_volumes(update.after, store));
+        prediction.warnings.extend(shared_volumes(update.after, store));
         prediction.absorb(predict_update(update, store));
         prediction
     }
 }
 
 /// Warns about each volume that the new service can write to and that another service mounts.
-fn shared_volumes(spec: &Value, store: &Store) -> Vec<Risk> {
+fn shared_volumes(spec: &Value, store: &Store) -> Vec<Warning> {
     let mounts = select(spec, "TaskTemplate.ContainerSpec.Mounts.*").into_iter();
     let writable = mounts.filter(|mount| mount["Type"] == "volume" && mount["ReadOnly"] != true);
-    let risk = |mount: &Value| {
+    let warning = |mount: &Value| {
         let volume = mount["Source"].as_str()?;
         let subject = Subject::Volume(volume.into());
-        let service = store.service(store.users_of(&subject).first()?)?.name.to_string();
-        Some(Risk::VolumeShared { volume: volume.to_owned(), service })
+        let service = &store.service(store.users_of(&subject).first()?)?.name;
+        let text = format!(
+            "This service can change the data of {service}. Both mount the volume {volume}."
+        );
+        Some(Warning::caution(WarningId::VolumeShared, text))
     };
-    writable.filter_map(risk).collect()
+    writable.filter_map(warning).collect()
 }

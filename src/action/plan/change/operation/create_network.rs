@@ -143,7 +143,7 @@ impl Operation for &NewNetwork {
     }
 
     fn predict(&self, update: SpecUpdate<'_>, store: &Store) -> Prediction {
-        let risks = conflicts(update.after, store);
-        Prediction { summary: "no tasks are affected".into(), risks, ..Prediction::default() }
+        let warnings = conflicts(update.after, store);
+        Prediction { summary: "no tasks are affected".into(), warnings, ..Prediction::default() }
     }
 }

@@ -1,15 +1,15 @@
 //! Removes a service, network, secret or config.
 
 use serde_json::Value;
-use skep_base::text::{pluralize, shell_quote};
+use skep_base::text::{name_list, pluralize, shell_quote};
 use skep_cluster::{Service, Store, Subject};
 
 use super::Operation;
 use crate::{
     plan::{
-        effects::{Prediction, SpecUpdate, assess_removal, scaling::running},
+        effects::{Prediction, SpecUpdate, assess_removal, scaling::running, service_removed},
         object::{Document, Names, Profile, Refusal, Request, RolloutRole, Target, Targets},
-        risk::Risk,
+        risk::{Warning, WarningId},
     },
     spec::StackObject,
 };
@@ -59,41 +59,52 @@ impl Operation for Remove {
             return predict_for_service(service, store);
         }
         let kind = document.target.kind();
-        let mut risks = Vec::new();
+        let mut warnings = Vec::new();
         if store.relations().is_used_by_previous_spec(document.target.id()) {
-            risks.push(Risk::RollbackNeedsObject { kind });
+            let text = format!(
+                "A service can no longer roll back, because its previous spec uses this {kind}."
+            );
+            warnings.push(Warning::caution(WarningId::RollbackNeedsObject, text));
         }
         // A secret can't be read back from the Swarm, and a config's source file may
         // no longer exist.
         if kind != StackObject::Network.as_str() {
-            risks.push(Risk::ContentLost { kind });
+            let text = format!("The {kind}'s content can't be recovered.");
+            warnings.push(Warning::danger(WarningId::ContentLost, text));
         }
-        Prediction { summary: "no tasks are affected".into(), risks, ..Prediction::default() }
+        Prediction { summary: "no tasks are affected".into(), warnings, ..Prediction::default() }
     }
 }
 
 fn predict_for_service(service: &Service, store: &Store) -> Prediction {
     let tasks = store.service_progress(service).running;
-    let Prediction { mut risks, query, uptime, .. } = assess_removal(&service.id, store);
+    let Prediction { mut warnings, query, uptime, .. } = assess_removal(&service.id, store);
     if tasks > 0 && !service.mode.is_job() {
-        risks.push(Risk::ServiceRemoved);
+        warnings.push(service_removed());
     }
-    risks.push(match &service.stack {
-        Some(stack) => Risk::DeployRecreatesService { stack: stack.to_string() },
-        None => Risk::UndoEndsWithSession,
+    warnings.push(match &service.stack {
+        Some(stack) => {
+            let text = format!("The next deploy of stack {stack} recreates this service.");
+            Warning::note(WarningId::DeployRecreatesService, text)
+        }
+        None => {
+            let text = "Only the UI can undo this, and only until you quit it.";
+            Warning::note(WarningId::UndoEndsWithSession, text)
+        }
     });
     let named = service.mounts.iter().filter(|mount| mount.is_named_volume());
     let mut volumes: Vec<String> = named.map(|mount| mount.source.to_string()).collect();
     volumes.dedup();
     if !volumes.is_empty() {
-        risks.push(Risk::VolumesRemain { volumes });
+        let text = format!("Volumes stay on their nodes: {}.", name_list(volumes));
+        warnings.push(Warning::note(WarningId::VolumesRemain, text));
     }
     Prediction {
         summary: match tasks {
             0 => "no tasks are running".into(),
             n => pluralize(n, "running task stops", "running tasks stop"),
         },
-        risks,
+        warnings,
         query,
         uptime,
         is_destructive: true,

@@ -24,7 +24,7 @@ use crate::{
             Document, MissingData, Names, Profile, Refusal, Request, RolloutRole, Targets,
             command::update_command, constraints::add_constraint, document::set_field,
         },
-        risk::{Risk, Starts},
+        risk::{Consequence, Starts, Warning, WarningId},
     },
     spec::Adjustment,
 };
@@ -97,26 +97,30 @@ impl Operation for Stop {
     }
 
     fn predict(&self, update: SpecUpdate<'_>, store: &Store) -> Prediction {
+        let text = "A stopped service is down until you start it.";
+        let downtime =
+            Warning::danger(WarningId::DownUntilStarted, text).causing(Consequence::Downtime);
         let Some(service) = service_of(update.document, store) else {
-            let risks = vec![Risk::DownUntilStarted];
-            return Prediction { risks, ..predict_update(update, store) };
+            return Prediction { warnings: vec![downtime], ..predict_update(update, store) };
         };
         // The usual prediction would report the constraint of a global service as a mistake.
-        let Prediction { mut risks, query, .. } = if service.mode.is_global() {
+        let Prediction { mut warnings, query, .. } = if service.mode.is_global() {
             let tasks = running_tasks(service, store);
             Turnover::new(service, tasks, Some(Starts::Later)).assess(store)
         } else {
             predict_update(update, store)
         };
-        risks.retain(|risk| *risk != Risk::AllReplicasStop);
+        warnings.retain(|warning| warning.id != WarningId::AllReplicasStop);
         let tasks = running(service, store);
-        risks.extend((tasks > 0).then_some(Risk::DownUntilStarted));
+        if tasks > 0 {
+            warnings.push(downtime);
+        }
         Prediction {
             summary: match tasks {
                 0 => "no tasks are running".into(),
                 n => pluralize(n, "running task stops", "running tasks stop"),
             },
-            risks,
+            warnings,
             query,
             uptime: Uptime::after_stop(service, tasks),
             restarts: tasks,
@@ -208,9 +212,11 @@ impl Operation for Start {
             prediction.query.survey = Some(SurveyQuery { nodes, image: None });
         }
         if let (None, Some(pin)) = (start_pin(&update.document.spec), start_pin(update.after)) {
-            let service = update.document.name.clone();
-            let pin = pin.to_owned();
-            prediction.risks.push(Risk::StartPins { service, pin });
+            let service = &update.document.name;
+            let text = format!("{service} is pinned to the node with its data ({pin}).");
+            prediction
+                .warnings
+                .push(Warning::note(WarningId::StartPins, text).for_service(service));
         }
         prediction
     }

@@ -19,7 +19,7 @@ use skep_cluster::{
 
 use self::homes::{Homes, User};
 use super::{Prediction, Turnover};
-use crate::plan::risk::{Advice, DataLoss, LossCause, Risk, Starts};
+use crate::plan::risk::{Advice, DataLoss, LossCause, Starts};
 
 /// The check of one [`Turnover`].
 struct DataCheck<'a> {
@@ -28,7 +28,8 @@ struct DataCheck<'a> {
     /// The nodes that may get a task of the changed service.
     candidates: Vec<&'a Node>,
     query: NodeQuery,
-    losses: Vec<DataLoss>,
+    /// The losses, each with the ways to avoid it.
+    losses: Vec<(DataLoss, Vec<Advice>)>,
 }
 
 /// Returns the losses of `change`, and the lookups that they depend on.
@@ -49,8 +50,9 @@ pub(super) fn assess(change: &Turnover<'_>, store: &Store) -> Prediction {
     }
     check.check_new_volumes(homes.is_some());
 
-    let risks = check.losses.into_iter().map(|loss| Risk::DataLeft(loss.into())).collect();
-    Prediction { risks, query: check.query, ..Prediction::default() }
+    let warnings =
+        check.losses.into_iter().map(|(loss, advice)| loss.into_warning(advice)).collect();
+    Prediction { warnings, query: check.query, ..Prediction::default() }
 }
 
 /// Returns true unless `location` is known to hold no data, and adds the lookups for that answer to
@@ -193,14 +195,15 @@ impl DataCheck<'_> {
 
     /// Records a loss. The paths that have the same cause and the same advice share one.
     fn report(&mut self, cause: LossCause, path: &str, place: Option<String>, advice: Vec<Advice>) {
-        let is_same = |loss: &DataLoss| loss.cause == cause && loss.advice == advice;
+        let is_same =
+            |(loss, known): &(DataLoss, Vec<Advice>)| loss.cause == cause && *known == advice;
         let index = self.losses.iter().position(is_same).unwrap_or_else(|| {
             let service = self.change.service.name.to_string();
-            self.losses.push(DataLoss { service, cause, paths: vec![], places: vec![], advice });
+            self.losses.push((DataLoss { service, cause, paths: vec![], places: vec![] }, advice));
             self.losses.len() - 1
         });
 
-        let DataLoss { paths, places, .. } = &mut self.losses[index];
+        let DataLoss { paths, places, .. } = &mut self.losses[index].0;
         for (list, item) in [(paths, Some(path.to_owned())), (places, place)] {
             if let Some(item) = item
                 && !list.contains(&item)

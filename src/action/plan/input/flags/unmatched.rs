@@ -11,8 +11,11 @@ use skep_cluster::{
 
 use super::{FlagError, FlagUsage, UpdateFlag, UpdateFlags, names, value_at};
 use crate::plan::{
-    object::{Document, command::take_port_ranges},
-    risk::Risk,
+    object::{
+        Document,
+        command::{quote_arg, take_port_ranges},
+    },
+    risk::{Warning, WarningId},
 };
 
 /// The number of edits up to which a key counts as misspelled.
@@ -27,7 +30,7 @@ impl UpdateFlags {
         &self,
         document: &Document,
         store: &Store,
-    ) -> Result<Vec<Risk>, FlagError> {
+    ) -> Result<Vec<Warning>, FlagError> {
         // The references to secrets and configs keep their IDs, which the user may have typed.
         let mut spec = document.spec.clone();
         names::replace_network_ids(&mut spec, store);
@@ -61,7 +64,7 @@ impl UpdateFlag {
         }
     }
 
-    fn check_removal(&self, text: &str, spec: &Value, store: &Store) -> Option<Risk> {
+    fn check_removal(&self, text: &str, spec: &Value, store: &Store) -> Option<Warning> {
         let mut edited = spec.clone();
         self.apply(text, &mut edited, store).ok()?;
         let old = value_at(spec, self.path);
@@ -81,7 +84,13 @@ impl UpdateFlag {
                 (key, most_similar(key, keys.collect()))
             }
         };
-        Some(Risk::RemovalMatchesNothing { flag: self.name, value: value.to_owned(), suggestion })
+        let flag = self.name;
+        let mut text =
+            format!("--{flag} {} matches nothing, so it removes nothing.", quote_arg(value));
+        if let Some(suggestion) = suggestion {
+            text += &format!(" Did you mean --{flag} {}?", quote_arg(&suggestion));
+        }
+        Some(Warning::note(WarningId::RemovalMatchesNothing, text))
     }
 }
 

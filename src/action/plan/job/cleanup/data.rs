@@ -16,9 +16,12 @@ use skep_cluster::{
 
 use super::{
     disk_notes::DiskNotes,
-    removals::{CleanupPlan, CleanupWarning, Removal, StoredObject, count_objects},
+    removals::{CleanupPlan, Removal, StoredObject, count_objects},
 };
-use crate::plan::review::ConfirmMode;
+use crate::plan::{
+    review::ConfirmMode,
+    risk::{Warning, WarningId},
+};
 
 /// The reason why a volume or a container can't be removed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -258,7 +261,7 @@ impl CleanupPlan {
 }
 
 /// Warns about the data in the volumes and the containers among `removals`.
-fn loss_warnings(removals: &[Removal]) -> Vec<CleanupWarning> {
+fn loss_warnings(removals: &[Removal]) -> Vec<Warning> {
     let mut volumes = 0;
     let mut containers = Vec::new();
     let mut devices = Vec::new();
@@ -274,25 +277,34 @@ fn loss_warnings(removals: &[Removal]) -> Vec<CleanupWarning> {
     }
 
     let mut warnings = Vec::new();
-    match volumes {
-        0 => {}
-        1 => warnings.push(CleanupWarning::DataLoss),
-        count => warnings.push(CleanupWarning::DataLossInSeveral(count)),
+    if volumes > 0 {
+        let data = match volumes {
+            1 => "The volume's data".to_owned(),
+            count => format!("The data in {count} volumes"),
+        };
+        let text = format!("{data} is deleted and can't be restored.");
+        warnings.push(Warning::danger(WarningId::VolumeDataDeleted, text));
     }
     if !devices.is_empty() {
-        warnings.push(CleanupWarning::FilesStay(name_list(devices)));
+        let text =
+            format!("The files in {} stay. The volume only points there.", name_list(devices));
+        warnings.push(Warning::danger(WarningId::FilesStay, text));
     }
-    match containers[..] {
-        [] => {}
-        [name] => warnings.push(CleanupWarning::WritableLayerLoss(name.to_owned())),
-        _ => warnings
-            .push(CleanupWarning::WritableLayerLoss(format!("{} containers", containers.len()))),
+    if !containers.is_empty() {
+        let writers = match containers[..] {
+            [name] => name.to_owned(),
+            _ => format!("{} containers", containers.len()),
+        };
+        let text = format!(
+            "The files that {writers} wrote outside of volumes are deleted, and so is the log."
+        );
+        warnings.push(Warning::danger(WarningId::WritableLayerDeleted, text));
     }
     warnings
 }
 
 /// Warns about what the copy of `volume` on `node` means to the services and to other nodes.
-fn copy_warnings(node: &NodeId, volume: &StoredVolume, store: &Store) -> Vec<CleanupWarning> {
+fn copy_warnings(node: &NodeId, volume: &StoredVolume, store: &Store) -> Vec<Warning> {
     // Swarm creates such a volume again with the same files, if the specs have its options.
     let has_options = |service: &&Service| {
         service.volume(&volume.name, store).is_some_and(|mount| !mount.device.is_empty())
@@ -306,7 +318,8 @@ fn copy_warnings(node: &NodeId, volume: &StoredVolume, store: &Store) -> Vec<Cle
     let usage = VolumeUse::new(&volume.name, store);
     let mut warnings = Vec::new();
     if &*volume.driver != "local" {
-        warnings.push(CleanupWarning::SharedDriver(volume.driver.clone()));
+        let text = format!("The driver {} may delete the data for all nodes.", volume.driver);
+        warnings.push(Warning::danger(WarningId::SharedDriver, text));
     }
     let staleness = usage.staleness(node);
     let superseded = store
@@ -314,26 +327,39 @@ fn copy_warnings(node: &NodeId, volume: &StoredVolume, store: &Store) -> Vec<Cle
         .filter(|copy| *copy.volume == *volume.name && copy.staleness == Staleness::Superseded);
     let superseded: Vec<String> = superseded.map(|copy| store.node_label(&copy.node)).collect();
     if usage.is_left_behind(node) {
-        warnings.push(CleanupWarning::LeftBehind);
+        let text =
+            "This may be the only copy of its data. The service went to another node without it.";
+        warnings.push(Warning::danger(WarningId::CopyLeftBehind, text));
     } else if staleness.is_none()
         && !superseded.is_empty()
         && !superseded.contains(&store.node_label(node))
     {
-        warnings
-            .push(CleanupWarning::CurrentCopy(name_list(superseded.iter().map(String::as_str))));
+        let text = format!(
+            "This is the current copy. The data has moved here from {}.",
+            name_list(superseded)
+        );
+        warnings.push(Warning::danger(WarningId::CurrentCopy, text));
     } else if staleness.is_none() && usage.is_current(node) {
-        warnings.push(CleanupWarning::LastUsed);
+        let text = "This copy has the current data of a service.";
+        warnings.push(Warning::danger(WarningId::CopyLastUsed, text));
     }
     // No plan lets a task start on a copy that is recorded as stale.
     let is_blocked = staleness.is_some_and(|staleness| staleness != Staleness::Unused);
     let users = store.services_with_volume(&volume.name);
     if !users.is_empty() && !is_blocked {
-        warnings.push(CleanupWarning::Mounted(name_list(users.iter().map(|s| &*s.name))));
+        let text = format!(
+            "The volume is mounted by {}. New tasks on this node start with an empty volume.",
+            name_list(users.iter().map(|s| &s.name))
+        );
+        warnings.push(Warning::danger(WarningId::VolumeMounted, text));
     }
     let earlier = earlier_users(&volume.name, node, store);
     if users.is_empty() && !earlier.is_empty() {
-        warnings
-            .push(CleanupWarning::NeededForRollback(name_list(earlier.iter().map(|s| &*s.name))));
+        let text = format!(
+            "A rollback of {} would start with an empty volume.",
+            name_list(earlier.iter().map(|s| &s.name))
+        );
+        warnings.push(Warning::danger(WarningId::NeededForRollback, text));
     }
     warnings
 }

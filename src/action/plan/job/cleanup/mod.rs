@@ -18,5 +18,5 @@ pub use self::keep::{
 };
 pub use self::progress::{CleanupProgress, RemovalOutcome, RemovalReport};
 pub use self::removals::{
-    ApprovedCleanup, CleanupPlan, CleanupWarning, KeptImage, Removal, SkippedNode, StoredObject,
+    ApprovedCleanup, CleanupPlan, KeptImage, Removal, SkippedNode, StoredObject,
 };

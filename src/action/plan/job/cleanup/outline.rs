@@ -35,7 +35,7 @@ impl CleanupPlan {
 
     /// Returns an outline that only counts what stays, for a command, which prints all details.
     pub fn brief_outline(&self) -> PlanOutline {
-        let dangers = self.warnings.iter().map(|warning| (Severity::Danger, warning.to_string()));
+        let dangers = self.warnings.iter().map(|warning| (warning.severity, warning.to_string()));
         let skipped = self.skipped.iter().map(|node| (Severity::Caution, node.to_string()));
         let is_applicable = !self.removals.is_empty() && !self.is_blocked_by_containers;
         let mut outline = PlanOutline {

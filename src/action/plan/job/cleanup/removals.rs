@@ -19,7 +19,10 @@ use super::{
     disk_notes::DiskNotes,
     keep::{KeepReason, KeepRules, MissingSpecs},
 };
-use crate::plan::review::{ApprovalError, Approved, ConfirmMode, Confirmation};
+use crate::plan::{
+    review::{ApprovalError, Approved, ConfirmMode, Confirmation},
+    risk::{Warning, WarningId},
+};
 
 /// An object that takes up space on a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -134,33 +137,6 @@ impl fmt::Display for SkippedNode {
     }
 }
 
-/// A risk that the user should know about before confirming.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CleanupWarning {
-    #[error("{} may not exist in any registry and can't be restored.", pluralize(*.0, "image", "images"))]
-    LocalImages(usize),
-    #[error("The volume's data is deleted and can't be restored.")]
-    DataLoss,
-    #[error("The data in {0} volumes is deleted and can't be restored.")]
-    DataLossInSeveral(usize),
-    #[error("The files in {0} stay. The volume only points there.")]
-    FilesStay(String),
-    #[error("A rollback of {0} would start with an empty volume.")]
-    NeededForRollback(String),
-    #[error("The files that {0} wrote outside of volumes are deleted, and so is the log.")]
-    WritableLayerLoss(String),
-    #[error("The driver {0} may delete the data for all nodes.")]
-    SharedDriver(Arc<str>),
-    #[error("The volume is mounted by {0}. New tasks on this node start with an empty volume.")]
-    Mounted(String),
-    #[error("This is the current copy. The data has moved here from {0}.")]
-    CurrentCopy(String),
-    #[error("This copy has the current data of a service.")]
-    LastUsed,
-    #[error("This may be the only copy of its data. The service went to another node without it.")]
-    LeftBehind,
-}
-
 /// An outline of removals from one or more nodes, awaiting confirmation.
 #[derive(Clone, Debug)]
 pub struct CleanupPlan {
@@ -172,7 +148,7 @@ pub struct CleanupPlan {
     /// The images that stay, sorted by reason.
     pub kept: Vec<KeptImage>,
     pub skipped: Vec<SkippedNode>,
-    pub warnings: Vec<CleanupWarning>,
+    pub warnings: Vec<Warning>,
     pub notes: DiskNotes,
     pub confirm: ConfirmMode,
     /// True if the plan removes a volume together with stopped containers, and the user has only
@@ -310,10 +286,14 @@ impl CleanupPlan {
         let is_local = |removal: &&Removal| matches!(&removal.object, StoredObject::Image(image) if !image.is_from_registry);
         (self.warnings, self.confirm) = match self.removals.iter().filter(is_local).count() {
             0 => (Vec::new(), ConfirmMode::Yes),
-            count => (
-                vec![CleanupWarning::LocalImages(count)],
-                ConfirmMode::Type(count_objects(&self.removals)),
-            ),
+            count => {
+                let images = pluralize(count, "image", "images");
+                let text = format!("{images} may not exist in any registry and can't be restored.");
+                (
+                    vec![Warning::danger(WarningId::LocalImages, text)],
+                    ConfirmMode::Type(count_objects(&self.removals)),
+                )
+            }
         };
     }
 

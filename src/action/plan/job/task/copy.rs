@@ -7,9 +7,13 @@ use skep_cluster::{Store, TaskSpec, grant::ClusterNo, spec::select};
 use super::{
     operation::{CopyDirection, FileCopy, MountPoints, RemotePath, TaskOperation},
     outline::{TaskPlan, container_details},
-    warning::{TaskRefusal, TaskWarning},
+    refusal::TaskRefusal,
 };
-use crate::plan::{job::shell::TaskContainer, review::ConfirmMode};
+use crate::plan::{
+    job::shell::TaskContainer,
+    review::ConfirmMode,
+    risk::{Warning, WarningId},
+};
 
 /// The maximum length of a path in bytes, as on Linux.
 pub(super) const MAX_PATH_LEN: usize = 4096;
@@ -82,7 +86,10 @@ pub(super) fn plan(
             format!("copy to {name}"),
             format!("{} {in_container}", shell_quote(local)),
             (local, remote),
-            vec![TaskWarning::CopyIsTemporary],
+            vec![Warning::note(
+                WarningId::CopyIsTemporary,
+                "Files outside of volumes are lost when the task is replaced.",
+            )],
         ),
     };
     let mut details = vec![("from", source.to_owned()), ("to", destination.to_owned())];

@@ -9,9 +9,9 @@ mod one_off_node;
 mod operation;
 mod outdated;
 mod outline;
+mod refusal;
 mod restart;
 mod transfer;
-mod warning;
 
 use std::cmp::Reverse;
 
@@ -32,16 +32,20 @@ pub use self::{
         CopyDirection, FileCopy, MountPoints, OneOff, RemotePath, TaskOperation, TaskRestart,
     },
     outline::TaskPlan,
-    warning::{TaskRefusal, TaskWarning},
+    refusal::TaskRefusal,
 };
 use super::{ShellPlan, transfer::TransferRequest};
 use crate::{
     plan::{
         review::{ApprovalError, Approved, ConfirmMode, Confirmation},
-        risk::Severity,
+        risk::{Severity, Warning, WarningId},
     },
     spec::mask::mask_command,
 };
+
+/// The warning that input is waiting on skep's standard input, which a command can't read.
+pub const INPUT_IGNORED: &str =
+    "The piped input does not reach the command. Use 'skep exec TASK' to pass input.";
 
 /// An operation as the user requested it, before any name has been resolved.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,8 +94,8 @@ impl TaskPlan {
             TaskRequest::Transfer(request) => transfer::plan(cluster, request, store, now),
             TaskRequest::Browse(read) => browse::plan(cluster, read),
         }?;
-        plan.warnings.shared_sort_by_key(|warning| Reverse(warning.severity()));
-        if plan.warnings.iter().any(|warning| warning.severity() == Severity::Danger) {
+        plan.warnings.shared_sort_by_key(|warning| Reverse(warning.severity));
+        if plan.warnings.iter().any(|warning| warning.severity == Severity::Danger) {
             plan.confirm = ConfirmMode::Type(plan.confirm_name.clone());
         }
         Ok(plan)
@@ -104,8 +108,8 @@ impl TaskPlan {
 
     /// Warns that the input that is waiting for skep will not reach the plan's command.
     pub fn warn_about_input(&mut self) {
-        self.warnings.push(TaskWarning::InputIgnored);
-        self.warnings.shared_sort_by_key(|warning| Reverse(warning.severity()));
+        self.warnings.push(Warning::caution(WarningId::InputIgnored, INPUT_IGNORED));
+        self.warnings.shared_sort_by_key(|warning| Reverse(warning.severity));
     }
 
     /// Lets a transfer continue if its copy turns out to lack extended attributes or ACLs.
@@ -176,7 +180,10 @@ fn plan_exec_all(
     for task in tasks {
         match ShellPlan::for_task(cluster, task, command.to_vec(), store) {
             Ok(shell) => shells.push(shell),
-            Err(reason) => warnings.push(TaskWarning::Skipped(reason)),
+            Err(reason) => {
+                warnings
+                    .push(Warning::caution(WarningId::TaskSkipped, format!("Skipped: {reason}")));
+            }
         }
     }
     if shells.is_empty() {

@@ -18,9 +18,15 @@ use super::{
     one_off_node::Placement,
     operation::{OneOff, TaskOperation},
     outline::TaskPlan,
-    warning::{TaskRefusal, TaskWarning},
+    refusal::TaskRefusal,
 };
-use crate::{plan::review::ConfirmMode, spec::mask::mask_command};
+use crate::{
+    plan::{
+        review::ConfirmMode,
+        risk::{Warning, WarningId},
+    },
+    spec::mask::mask_command,
+};
 
 /// The length of the service's name that fits into Swarm's limit of 63 along with the suffix.
 const MAX_NAME_PREFIX_LEN: usize = 50;
@@ -172,11 +178,18 @@ fn describe(service: &Service, store: &Store) -> Vec<(&'static str, String)> {
 }
 
 /// Returns a warning for each temporary copy of `service` that still exists.
-fn earlier_runs(service: &Service, store: &Store) -> Vec<TaskWarning> {
+fn earlier_runs(service: &Service, store: &Store) -> Vec<Warning> {
     let copies = store.services().filter(|other| other.one_off_source() == Some(&*service.name));
-    let to_warning = |copy: &Service| TaskWarning::EarlierRun {
-        name: copy.name.to_string(),
-        is_running: store.tasks_of(&copy.id).any(|task| !task.state.is_terminal()),
+    let to_warning = |copy: &Service| {
+        let name = &copy.name;
+        if store.tasks_of(&copy.id).any(|task| !task.state.is_terminal()) {
+            let text = format!("An earlier command is still running as {name}.");
+            return Warning::danger(WarningId::EarlierRun, text);
+        }
+        let text = format!(
+            "An earlier command left the service {name} behind. Check its log, then remove it."
+        );
+        Warning::caution(WarningId::EarlierRun, text)
     };
-    copies.map(to_warning).collect()
+    copies.map(to_warning).map(Warning::lasting).collect()
 }

@@ -10,7 +10,8 @@ use skep_cluster::{
     spec::items, volumes::locate_data,
 };
 
-use super::warning::{TaskRefusal, TaskWarning};
+use super::refusal::TaskRefusal;
+use crate::plan::risk::{Warning, WarningId};
 
 /// Where a command runs.
 pub(super) struct Placement<'s> {
@@ -66,17 +67,35 @@ impl<'s> Placement<'s> {
     }
 
     /// Returns the warnings about the command's `mounts`.
-    pub fn warnings(&self, mounts: &[Mount], store: &Store) -> Vec<TaskWarning> {
-        let source = |mount: &Mount| mount.source.to_string();
-        let volume = mounts.iter().find(|m| m.is_local_volume() && !m.read_only).map(source);
+    pub fn warnings(&self, mounts: &[Mount], store: &Store) -> Vec<Warning> {
+        let volume = mounts.iter().find(|m| m.is_local_volume() && !m.read_only).map(|m| &m.source);
+        let mut warnings = Vec::new();
         if !self.may_leave_data {
-            let is_shared = self.task.is_some_and(|task| store.is_running(task));
-            return Vec::from_iter(volume.filter(|_| is_shared).map(TaskWarning::SharesVolume));
+            if let Some(volume) = volume
+                && self.task.is_some_and(|task| store.is_running(task))
+            {
+                let text = format!("The command shares the volume {volume} with a running task.");
+                warnings.push(Warning::caution(WarningId::SharesVolume, text));
+            }
+            return warnings;
+        }
+
+        if let Some(volume) = volume {
+            let text = format!(
+                "The command may start on another node, where the local volume {volume} is empty. \
+                 Pin the service to the node with its data first."
+            );
+            warnings.push(
+                Warning::danger(WarningId::MayLeaveVolume, text).counting_as_loss().lasting(),
+            );
         }
         let bind = mounts.iter().find(|m| m.host_path().is_some() && !m.source.ends_with(".sock"));
-        let bind = bind.map(source).map(TaskWarning::MayLeaveBindMount);
-        let volume = volume.map(TaskWarning::MayLeaveVolume);
-        volume.into_iter().chain(bind).collect()
+        if let Some(Mount { source: path, .. }) = bind {
+            let text =
+                format!("The command may start on another node, where {path} has other files.");
+            warnings.push(Warning::caution(WarningId::MayLeaveBindMount, text));
+        }
+        warnings
     }
 }
 

@@ -1,15 +1,13 @@
 //! Decides whether a confirmation still covers the plan of a job.
 
-use std::mem::discriminant;
-
 use serde_json::Value;
 use skep_cluster::{NodeId, ServiceId, Store, Timestamp};
 
-use super::{TaskOperation, TaskPlan, TaskRefusal, TaskRequest, TaskWarning};
+use super::{TaskOperation, TaskPlan, TaskRefusal, TaskRequest};
 use crate::plan::{
-    job::transfer::{Hold, Transfer, TransferWarning},
+    job::transfer::{Hold, Transfer},
     review::churn::is_restarting,
-    risk::{Consequence, Risk, Severity},
+    risk::{Severity, Warning},
 };
 
 impl TaskPlan {
@@ -33,11 +31,13 @@ impl TaskPlan {
         };
 
         let is_churning = self.restarts_unstable_service(store);
-        let is_new = |warning: &TaskWarning| {
-            let is_excused = is_churning && !warning.is_about_data();
-            warning.severity() > Severity::Note
+        let is_new = |warning: &Warning| {
+            let is_same_kind =
+                |shown: &Warning| shown.id == warning.id && shown.severity == warning.severity;
+            let is_excused = is_churning && !warning.is_lasting;
+            warning.severity > Severity::Note
                 && !is_excused
-                && !self.warnings.iter().any(|shown| shown.is_same_kind_as(warning))
+                && !self.warnings.iter().any(is_same_kind)
         };
         let is_outdated = !later.is_applicable()
             || self.footprint() != later.footprint()
@@ -74,34 +74,5 @@ impl TaskPlan {
             Ok(Transfer::CopyImage(_)) | Err(_) => return Default::default(),
         };
         (nodes, holds.iter().map(|hold| (&hold.id, &hold.spec)).collect())
-    }
-}
-
-impl TaskWarning {
-    fn replacement_risk(&self) -> Option<&Risk> {
-        match self {
-            Self::Replacement(risk) | Self::Transfer(TransferWarning::Replacement(risk)) => {
-                Some(risk)
-            }
-            _ => None,
-        }
-    }
-
-    fn is_about_data(&self) -> bool {
-        matches!(self, Self::MayLeaveVolume(_) | Self::EarlierRun { .. })
-            || self.replacement_risk().and_then(Risk::consequence) == Some(Consequence::DataLoss)
-    }
-
-    /// Compares two warnings without their wording and figures.
-    fn is_same_kind_as(&self, other: &Self) -> bool {
-        let kind = |warning: &Self| {
-            let transfer = match warning {
-                Self::Transfer(warning) => Some(discriminant(warning)),
-                _ => None,
-            };
-            let risk = warning.replacement_risk().map(discriminant);
-            (discriminant(warning), transfer, risk, warning.severity())
-        };
-        kind(self) == kind(other)
     }
 }

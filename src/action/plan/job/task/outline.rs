@@ -2,15 +2,15 @@
 
 use skep_cluster::{Store, grant::ClusterNo};
 
-use super::{ReadKind, VolumeRead, operation::TaskOperation, warning::TaskWarning};
+use super::{ReadKind, VolumeRead, operation::TaskOperation};
 use crate::plan::{
     effects::{RequestGap, Uptime},
     job::{
         shell::TaskContainer,
-        transfer::{Transfer, TransferRefusal, TransferWarning},
+        transfer::{Transfer, TransferRefusal},
     },
-    review::{ConfirmMode, OutlineLine, PlanOutline, ServiceRow, Suggestion, Verdict},
-    risk::{Risk, Severity},
+    review::{ConfirmMode, OutlineLine, PlanOutline, ServiceRow, Verdict},
+    risk::{Details, Notation, Severity, Suggestion, Warning, WarningId},
 };
 
 /// An outline of an operation on tasks, awaiting confirmation.
@@ -25,7 +25,7 @@ pub struct TaskPlan {
     /// The facts to review, as pairs of label and value.
     pub details: Vec<(&'static str, String)>,
     /// The warnings, most severe first.
-    pub warnings: Vec<TaskWarning>,
+    pub warnings: Vec<Warning>,
     /// The equivalent `docker` command, with secrets masked.
     pub command: String,
     pub confirm: ConfirmMode,
@@ -57,8 +57,8 @@ impl TaskPlan {
         let summary = verdict.as_ref().map(|_| OutlineLine::Effect(self.summary.clone()));
         PlanOutline {
             verdict: verdict.unwrap_or_else(|| Verdict::neutral(&self.summary)),
-            warnings: warnings.map(|warning| (warning.severity(), warning.to_string())).collect(),
-            losses: self.warnings.iter().filter_map(TaskWarning::loss).collect(),
+            warnings: warnings.map(|warning| (warning.severity, warning.to_string())).collect(),
+            losses: self.warnings.iter().filter_map(|w| w.loss(Notation::Other)).collect(),
             suggestion,
             not_checked: self.query(store).describe_gaps(store),
             changes: self.details.iter().map(field).chain(summary).collect(),
@@ -78,20 +78,12 @@ impl TaskPlan {
         }
     }
 
-    fn risks(&self) -> impl Iterator<Item = &Risk> {
-        self.warnings.iter().filter_map(|warning| match warning {
-            TaskWarning::Replacement(risk)
-            | TaskWarning::Transfer(TransferWarning::Replacement(risk)) => Some(risk),
-            _ => None,
-        })
-    }
-
     fn suggestion(&self) -> Option<Suggestion> {
         match self.blocker() {
             Some(TransferRefusal::ImageMissing { image, .. }) => {
                 Some(Suggestion::CopyImage(image.clone()))
             }
-            _ => Suggestion::find(self.risks()),
+            _ => Suggestion::find(&self.warnings),
         }
     }
 
@@ -99,17 +91,14 @@ impl TaskPlan {
     fn verdict(&self, store: &Store) -> Option<Verdict> {
         let row =
             |name: &str, uptime| ServiceRow { name: name.into(), uptime, ..Default::default() };
-        let held = self.warnings.iter().filter_map(|warning| match warning {
-            TaskWarning::Transfer(TransferWarning::Downtime(service)) => {
-                Some(row(service, Uptime::DownDuringTransfer))
-            }
-            _ => None,
-        });
-        let mut rows: Vec<ServiceRow> = held.collect();
-        let has = |warning| self.warnings.contains(&warning);
+        let held =
+            self.warnings.iter().filter(|warning| warning.id == WarningId::DownDuringTransfer);
+        let held = held.flat_map(|warning| &warning.service);
+        let mut rows = Vec::from_iter(held.map(|name| row(name, Uptime::DownDuringTransfer)));
+        let has = |id| self.warnings.iter().any(|warning| warning.id == id);
         if let TaskOperation::Restart(restart) = &self.operation {
             let service = store.service(&restart.container.service)?;
-            let may_not_return = has(TaskWarning::CleanExitIsFinal);
+            let may_not_return = has(WarningId::CleanExitIsFinal);
             let uptime = match Uptime::of_handover(service, store) {
                 Uptime::Up { running: running @ 2.., gap, .. } => {
                     // Unlike Swarm, the engine stops a task while it still gets requests.
@@ -121,16 +110,16 @@ impl TaskPlan {
             };
             rows.push(row(&service.name, uptime));
         }
-        for risk in self.risks() {
-            let own = rows.iter_mut().filter(|row| risk.service() == Some(&row.name));
-            own.for_each(|row| row.add_risk(risk));
+        for warning in &self.warnings {
+            let own = rows.iter_mut().filter(|row| warning.service.as_ref() == Some(&row.name));
+            own.for_each(|row| row.add_warning(warning));
         }
         // The stop of a transfer is what the user has asked for, so it does not count as a warning.
-        let severity = if has(TaskWarning::OnlyTask) { Severity::Caution } else { Severity::Note };
+        let severity = if has(WarningId::OnlyTask) { Severity::Caution } else { Severity::Note };
         let mut verdict = Verdict::new(&rows, [], store);
         verdict.severity = severity;
         for warning in &self.warnings {
-            if let TaskWarning::Transfer(TransferWarning::Replaced { volume, node, .. }) = warning {
+            if let Some(Details::ReplacedVolume { volume, node }) = &warning.details {
                 verdict
                     .text
                     .insert_str(0, &format!("The data in {volume} on {node} is replaced. "));

@@ -9,13 +9,13 @@ use skep_cluster::{
 use super::{
     operation::{TaskOperation, TaskRestart},
     outline::{TaskPlan, container_details},
-    warning::{TaskRefusal, TaskWarning},
+    refusal::TaskRefusal,
 };
 use crate::plan::{
     effects::{Prediction, Turnover},
     job::shell::TaskContainer,
     review::ConfirmMode,
-    risk::Starts,
+    risk::{Consequence, Starts, Warning, WarningId},
 };
 
 pub(super) fn plan(
@@ -40,13 +40,24 @@ pub(super) fn plan(
     }
     let policy = &task.spec.restart;
     let stop_grace = task.spec.stop_grace;
-    let warnings = [
-        (policy.condition == RestartCondition::OnFailure).then_some(TaskWarning::CleanExitIsFinal),
-        (store.tally(&service.id).running == 1).then_some(TaskWarning::OnlyTask),
-        (!store.is_up_to_date(task, service)).then_some(TaskWarning::SpecDiffers),
-        (policy.max_attempts > 0).then_some(TaskWarning::UsesAttempt(policy.max_attempts)),
-    ];
-    let risks = assess(task, service, store).risks.into_iter().map(TaskWarning::Replacement);
+    let mut warnings = assess(task, service, store).warnings;
+    if policy.condition == RestartCondition::OnFailure {
+        let text = "The task won't come back if it exits with code 0, because the restart \
+                    condition is on-failure. A restart of the service always replaces it.";
+        warnings.push(Warning::danger(WarningId::CleanExitIsFinal, text));
+    }
+    if store.tally(&service.id).running == 1 {
+        let text = "The service is down until the new task is running.";
+        warnings.push(Warning::caution(WarningId::OnlyTask, text).causing(Consequence::Downtime));
+    }
+    if !store.is_up_to_date(task, service) {
+        let text = "This task has an older spec. The new task uses the current one.";
+        warnings.push(Warning::caution(WarningId::SpecDiffers, text));
+    }
+    if policy.max_attempts > 0 {
+        let text = format!("The restart counts toward max_attempts ({}).", policy.max_attempts);
+        warnings.push(Warning::note(WarningId::UsesAttempt, text));
+    }
     Ok(TaskPlan {
         cluster,
         title: format!("restart {name}"),
@@ -57,7 +68,7 @@ pub(super) fn plan(
         ),
         confirm_name: name,
         details: container_details(&container),
-        warnings: risks.chain(warnings.into_iter().flatten()).collect(),
+        warnings,
         command: format!("docker stop {}", shell_quote(container.short_id())),
         confirm: ConfirmMode::Yes,
         operation: TaskOperation::Restart(TaskRestart {

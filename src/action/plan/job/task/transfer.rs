@@ -2,7 +2,7 @@
 
 use skep_cluster::{Store, Timestamp, grant::ClusterNo};
 
-use super::{TaskOperation, TaskPlan, TaskRefusal, TaskWarning};
+use super::{TaskOperation, TaskPlan, TaskRefusal};
 use crate::plan::{
     job::transfer::{self, TransferRequest},
     review::ConfirmMode,
@@ -25,7 +25,7 @@ pub(super) fn plan(
         title: draft.title,
         summary: draft.summary,
         details: draft.details,
-        warnings: draft.warnings.into_iter().map(TaskWarning::Transfer).collect(),
+        warnings: draft.warnings,
         command: draft.command,
         confirm: ConfirmMode::Yes,
         operation: TaskOperation::Transfer(Box::new(plan)),

@@ -20,10 +20,10 @@ use skep_cluster::{
 
 use super::{
     Backup, BackupMode, CopyChoice, Hold, Restore, Site, Transfer, TransferRefusal,
-    TransferWarning,
     draft::{Draft, Planned, reject_foreign_containers, site_names, with_size},
     output::RESTORED_FILE_LABEL,
 };
+use crate::plan::risk::{Details, Warning, WarningId};
 
 /// The maximum length of a volume name. It leaves room for the suffix of a safety volume within the
 /// 255 bytes of a directory name.
@@ -60,10 +60,8 @@ pub(super) fn backup(
         return Err(TransferRefusal::StaleSource { volume: name, node: host, staleness });
     }
     let may_lack_data = check_other_copies(draft, volume, &site);
-    let left_behind_on = draft.warnings.iter().find_map(|warning| match warning {
-        TransferWarning::DataLeftBehind { nodes, .. } | TransferWarning::MayLackData(nodes) => {
-            Some(nodes.clone())
-        }
+    let left_behind_on = draft.warnings.iter().find_map(|warning| match &warning.details {
+        Some(Details::OtherCopies { nodes, .. }) => Some(nodes.clone()),
         _ => None,
     });
     let idle_copies = match owner {
@@ -82,7 +80,11 @@ pub(super) fn backup(
     };
     let may_omit_directories = !copy.is_plain && draft.store.node(&site.id).is_some_and(is_old);
     if may_omit_directories && !draft.survey(&site)?.has_gnu_tar {
-        draft.warnings.push(TransferWarning::OmissionsUndetectable(host.clone()));
+        let text = format!(
+            "Not checked: whether {host} can read every directory. Before Docker 24, an unreadable \
+             directory is left out without a trace."
+        );
+        draft.warnings.push(Warning::caution(WarningId::OmissionsUndetectable, text));
     }
     draft.query.attributes.insert(site.id.clone());
     draft.details.extend([
@@ -107,7 +109,13 @@ pub(super) fn backup(
                 user: users[0].to_owned(),
             });
         }
-        BackupMode::Live => draft.warnings.push(TransferWarning::Inconsistent(name_list(users))),
+        BackupMode::Live => {
+            let text = format!(
+                "The backup may be inconsistent, because {} can write during the copy.",
+                name_list(users)
+            );
+            draft.warnings.push(Warning::caution(WarningId::BackupInconsistent, text));
+        }
         BackupMode::Unused => {
             return Err(TransferRefusal::InUse { volume: name, users: name_list(users) });
         }
@@ -115,7 +123,7 @@ pub(super) fn backup(
     if has_older_copies {
         // A lasting pin would tie the service to a copy that may be the wrong one.
         holds.iter_mut().for_each(|hold| hold.is_pin_temporary = true);
-        draft.warnings.retain(|warning| !matches!(warning, TransferWarning::Pinned { .. }));
+        draft.warnings.retain(|warning| warning.id != WarningId::PinnedToCopy);
     }
     draft.summary = match output {
         Some(_) => "The archive is verified. It replaces no archive of another copy.",
@@ -182,14 +190,44 @@ fn check_other_copies(draft: &mut Draft<'_>, volume: &str, site: &Site) -> bool 
     unread.retain(|other| strayed_from.contains(&other.id));
     if !left.is_empty() {
         // This warning names the other copy, so it replaces the general one.
-        draft.warnings.retain(|warning| *warning != TransferWarning::Superseded);
-        draft
-            .warnings
-            .push(TransferWarning::DataLeftBehind { nodes: site_names(&left), is_certain });
+        draft.warnings.retain(|warning| warning.id != WarningId::CopySuperseded);
+        draft.warnings.push(data_left_behind(site_names(&left), is_certain));
     } else if !unread.is_empty() {
-        draft.warnings.push(TransferWarning::MayLackData(site_names(&unread)));
+        draft.warnings.push(may_lack_data_on(site_names(&unread)));
     }
     may_lack_data
+}
+
+fn data_left_behind(nodes: String, is_certain: bool) -> Warning {
+    let text = format!(
+        "This copy {} the data on {nodes}, which the service left behind. Keep your earlier \
+         backups, and back that copy up too (--node, --stale).",
+        if is_certain { "lacks" } else { "may lack" }
+    );
+    Warning::danger(WarningId::DataLeftBehind, text)
+        .with_details(Details::OtherCopies { nodes, is_certain })
+}
+
+fn may_lack_data_on(nodes: String) -> Warning {
+    let text = format!("This copy may lack the data on {nodes}, where the service ran before.");
+    Warning::caution(WarningId::MayLackData, text)
+        .with_details(Details::OtherCopies { nodes, is_certain: false })
+}
+
+/// Lowers the danger that a backup lacks the data of another copy, unless that is certain.
+pub fn soften_doubt(warning: &mut Warning) {
+    if let Some(Details::OtherCopies { nodes, is_certain: false }) = &warning.details {
+        *warning = may_lack_data_on(nodes.clone());
+    }
+}
+
+/// Warns that a restore doesn't start `service`.
+pub fn stays_down(service: &str) -> Warning {
+    let text = format!(
+        "{service} stays down, because Swarm has given up on it. To start it, run 'skep service \
+         update {service} --force'."
+    );
+    Warning::caution(WarningId::StaysDown, text)
 }
 
 /// Returns a service whose only task keeps its data in `volume`.
@@ -220,11 +258,17 @@ fn check_older_copies(
     let older: Vec<Site> = older.map(|other| draft.site(&other.source.node)).collect();
     let lost = Vec::from_iter(unread.iter().filter(|n| !draft.store.is_up(Some(&n.id))).cloned());
     if !lost.is_empty() {
-        draft.warnings.push(TransferWarning::CopyOnLostNode(site_names(&lost)));
+        let text = format!(
+            "This copy is only days old. A node that is down may have an older one: {}.",
+            site_names(&lost)
+        );
+        draft.warnings.push(Warning::note(WarningId::CopyOnLostNode, text));
     }
-    let is_named = |w: &TransferWarning| matches!(w, TransferWarning::DataLeftBehind { .. });
+    let is_named = |warning: &Warning| warning.id == WarningId::DataLeftBehind;
     if !older.is_empty() && !draft.warnings.iter().any(is_named) {
-        draft.warnings.push(TransferWarning::OlderCopy(site_names(&older)));
+        let text =
+            format!("An idle copy on {} may have data that this copy lacks.", site_names(&older));
+        draft.warnings.push(Warning::note(WarningId::OlderCopy, text));
     }
     !older.is_empty() || !lost.is_empty()
 }
@@ -250,10 +294,12 @@ fn warn_about_other_nodes(draft: &mut Draft<'_>, volume: &str, site: &Site) -> b
     let mut absent = draft.store.services_with_volume(volume);
     absent.retain(|service| users.iter().all(|user| user.id != service.id));
     for service in &absent {
-        let service = service.name.to_string();
-        let node = site.name.clone();
-        draft.warnings.retain(|warning| *warning != TransferWarning::Unused);
-        draft.warnings.push(TransferWarning::RestoredElsewhere { service, node });
+        let text = format!(
+            "{} won't see the restored data, because it doesn't use the copy on {}.",
+            service.name, site.name
+        );
+        draft.warnings.retain(|warning| warning.id != WarningId::CopyUnused);
+        draft.warnings.push(Warning::caution(WarningId::RestoredElsewhere, text));
     }
     !absent.is_empty()
 }
@@ -280,7 +326,7 @@ pub(super) fn restore(
     if copy.is_some() {
         check_staleness(draft, choice, &site)?;
         // A restore reports a superseded copy with `StaysSuperseded` instead.
-        draft.warnings.retain(|warning| *warning != TransferWarning::Superseded);
+        draft.warnings.retain(|warning| warning.id != WarningId::CopySuperseded);
     }
     if copy.is_some() && !replace {
         return Err(TransferRefusal::Exists { volume: name, node: host });
@@ -306,7 +352,14 @@ pub(super) fn restore(
     let superseded = records.find(|copy| copy.staleness == Staleness::Superseded);
     let superseded = superseded.filter(|_| holds.is_empty());
     let stays_superseded = superseded.is_some();
-    draft.warnings.extend(superseded.map(|copy| TransferWarning::StaysSuperseded(copy.config)));
+    if let Some(copy) = superseded {
+        let text = format!(
+            "No service may use this copy, because the data has moved to another node. To allow \
+             that, remove the config {}.",
+            copy.config
+        );
+        draft.warnings.push(Warning::caution(WarningId::StaysSuperseded, text));
+    }
     let store = draft.store;
     let is_given_up = |service: &&Service| {
         let slots = service.idle_slots(store.tasks_of(&service.id), store);
@@ -315,7 +368,7 @@ pub(super) fn restore(
     };
     let given_up = store.services_with_volume(volume).into_iter().filter(is_given_up);
     let given_up: Vec<String> = given_up.map(|service| service.name.to_string()).collect();
-    draft.warnings.extend(given_up.iter().cloned().map(TransferWarning::StaysDown));
+    draft.warnings.extend(given_up.iter().map(|service| stays_down(service)));
     let is_idle = warn_about_other_nodes(draft, volume, &site);
     draft.query.attributes.insert(site.id.clone());
     draft
@@ -405,9 +458,13 @@ fn check_staleness(
             let node = site.name.clone();
             return Err(TransferRefusal::Stale { volume, node, staleness });
         }
-        Some(Staleness::Unused) => draft.warnings.push(TransferWarning::Unused),
+        Some(Staleness::Unused) => {
+            let text = "The service uses the copy on another node, which may have other data.";
+            draft.warnings.push(Warning::caution(WarningId::CopyUnused, text));
+        }
         _ if recorded == Some(Staleness::Superseded) => {
-            draft.warnings.push(TransferWarning::Superseded);
+            let text = "This copy is stale. The service has moved to another node with its data.";
+            draft.warnings.push(Warning::caution(WarningId::CopySuperseded, text));
         }
         Some(Staleness::Incomplete | Staleness::Superseded) | None => {}
     }
@@ -461,7 +518,12 @@ fn active_services<'s>(
             _ if is_here || holds_disk => services.push(service),
             Storage::Share(_) if is_writing => services.push(service),
             Storage::Path(_) if is_writing && has_name && is_path_of_others => {
-                draft.warnings.push(TransferWarning::UsedElsewhere(service.name.to_string()));
+                let text = format!(
+                    "{} uses this path on another node. If the nodes don't share it, this copy is \
+                     stale.",
+                    service.name
+                );
+                draft.warnings.push(Warning::caution(WarningId::UsedElsewhere, text));
                 services.push(service);
             }
             Storage::Path(_) if is_writing => unsure.push(&*service.name),
@@ -470,7 +532,11 @@ fn active_services<'s>(
     }
     unsure.sort_unstable();
     if !unsure.is_empty() {
-        draft.warnings.push(TransferWarning::MayBeShared(name_list(unsure)));
+        let text = format!(
+            "If the nodes share this path, {} can write during the copy from another node.",
+            name_list(unsure)
+        );
+        draft.warnings.push(Warning::caution(WarningId::MayBeShared, text));
     }
     services.shared_sort_by(|a, b| a.name.cmp(&b.name));
     services

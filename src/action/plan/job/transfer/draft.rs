@@ -12,7 +12,8 @@ use skep_cluster::{
     volumes::{Lineage, NodeSurvey, Staleness, SurveyQuery, VolumeCopy, VolumeUser},
 };
 
-use super::{Destination, Existing, Site, TransferRefusal, TransferWarning};
+use super::{Destination, Existing, Site, TransferRefusal};
+use crate::plan::risk::{Details, Warning, WarningId};
 
 pub(super) type Planned<T> = Result<T, TransferRefusal>;
 
@@ -25,7 +26,7 @@ pub(in crate::plan) struct Draft<'s> {
     pub summary: String,
     pub confirm_name: String,
     pub details: Vec<(&'static str, String)>,
-    pub warnings: Vec<TransferWarning>,
+    pub warnings: Vec<Warning>,
     /// The closest `docker` command.
     pub command: String,
     pub(super) now: Timestamp,
@@ -118,7 +119,12 @@ impl<'s> Draft<'s> {
     }
 
     pub(super) fn warn_about_takeover(&mut self) {
-        let warning = TransferWarning::TakesOver(format!("a transfer of {}", self.confirm_name));
+        let text = format!(
+            "Another skep has left a transfer of {} unfinished, or is still working on it. This \
+             one takes over.",
+            self.confirm_name
+        );
+        let warning = Warning::caution(WarningId::TakesOver, text);
         if !self.warnings.contains(&warning) {
             self.warnings.push(warning);
         }
@@ -153,11 +159,13 @@ impl<'s> Draft<'s> {
         let is_partial = record.is_some_and(|record| record.staleness == Staleness::Incomplete);
         let kind = if is_partial { "partial" } else { "before" };
         let safety = format!("{}-{kind}-{}", copy.name, time.get(..14).unwrap_or(&time));
-        self.warnings.push(TransferWarning::Replaced {
-            volume: copy.name.clone(),
-            node: site.name.clone(),
-            safety: safety.clone(),
-        });
+        let volume = copy.name.clone();
+        let node = site.name.clone();
+        let text = format!(
+            "{volume} on {node} is replaced. Its files are copied to the new volume {safety}."
+        );
+        let warning = Warning::danger(WarningId::VolumeReplaced, text);
+        self.warnings.push(warning.with_details(Details::ReplacedVolume { volume, node }));
         self.details
             .extend(tasks.iter().map(|task| ("remove", format!("container {}", task.name))));
         let containers = tasks.iter().map(|task| task.id.clone()).collect();
@@ -176,7 +184,10 @@ impl<'s> Draft<'s> {
                 return Err(TransferRefusal::NoSpace { node: site.name.clone(), needed, free });
             }
             Some(_) => {}
-            None => self.warnings.push(TransferWarning::SpaceUnknown(site.name.clone())),
+            None => {
+                let text = format!("Not checked: whether {} has enough free space.", site.name);
+                self.warnings.push(Warning::note(WarningId::SpaceUnknown, text));
+            }
         }
         Ok(())
     }

@@ -3,7 +3,10 @@
 //! The service is stopped as by `skep service stop`, so `skep service start` also works after a
 //! crash. Further labels name the transfer, the process that runs it and the target of a move.
 
-use crate::plan::object::constraints::is_pin;
+use crate::plan::{
+    object::constraints::is_pin,
+    risk::{Consequence, Warning, WarningId},
+};
 use std::{collections::BTreeSet, time::Duration};
 
 use serde_json::Value;
@@ -19,7 +22,7 @@ use skep_cluster::{
 };
 
 use super::{
-    Site, TransferRefusal, TransferWarning,
+    Site, TransferRefusal,
     draft::{Draft, Planned},
 };
 use crate::plan::{
@@ -168,7 +171,9 @@ impl Draft<'_> {
             self.warn_about_takeover();
         }
         if !service.is_stopped() {
-            self.warnings.push(TransferWarning::Downtime(name.clone()));
+            let text = format!("{name} is down until the transfer has finished.");
+            let warning = Warning::danger(WarningId::DownDuringTransfer, text);
+            self.warnings.push(warning.for_service(&name).causing(Consequence::Downtime));
         }
         let grace = spec["TaskTemplate"]["ContainerSpec"]["StopGracePeriod"].as_u64();
         let node = store.node(&site.id).filter(|_| needs_pin);
@@ -211,15 +216,18 @@ impl Draft<'_> {
         let mut restarted = service.clone();
         if let Some(pin) = &hold.pin {
             restarted.constraints.push(pin.as_str().into());
-            let service = hold.name.clone();
-            let pin = pin.clone();
+
             if !hold.is_pin_temporary {
-                self.warnings.push(TransferWarning::Pinned { service, pin });
+                let text = format!(
+                    "{} is pinned to this copy with {pin}. Add that to its Compose file.",
+                    hold.name
+                );
+                self.warnings.push(Warning::note(WarningId::PinnedToCopy, text));
             }
         }
         let prediction = Turnover::of_transfer(&restarted, store).assess(store);
         self.query.merge(prediction.query);
-        self.warnings.extend(prediction.risks.into_iter().map(TransferWarning::Replacement));
+        self.warnings.extend(prediction.warnings);
         self.details.push(("stop", hold.name.clone()));
         Ok(hold)
     }

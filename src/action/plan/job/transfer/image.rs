@@ -6,9 +6,10 @@ use skep_cluster::{
 };
 
 use super::{
-    ImageCopy, Site, Transfer, TransferRefusal, TransferWarning,
+    ImageCopy, Site, Transfer, TransferRefusal,
     draft::{Draft, Planned, site_names, with_size},
 };
+use crate::plan::risk::{Warning, WarningId};
 
 pub(super) fn plan(
     draft: &mut Draft<'_>,
@@ -47,7 +48,9 @@ pub(super) fn plan(
                 ) {
                     missed.push((site, refusal.clone()));
                 }
-                draft.warnings.push(TransferWarning::NodeSkipped(refusal));
+                draft
+                    .warnings
+                    .push(Warning::caution(WarningId::NodeSkipped, format!("Skipped: {refusal}.")));
             }
             Err(refusal) => return Err(refusal),
         }
@@ -108,7 +111,12 @@ fn needs_copy(
             return Err(TransferRefusal::Unsuitable { service: image.to_owned(), node, reason });
         }
         Some(_) if !is_named => return Err(TransferRefusal::OtherBuild(node)),
-        Some(_) => draft.warnings.push(TransferWarning::TagReplaced(node)),
+        Some(_) => {
+            let text = format!(
+                "New tasks on {node} get another build, because the tag already exists there."
+            );
+            draft.warnings.push(Warning::danger(WarningId::TagReplaced, text));
+        }
         None => {}
     }
     // The containerd image store has each layer both packed and unpacked.

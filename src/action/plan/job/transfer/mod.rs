@@ -9,23 +9,23 @@ mod archive;
 mod draft;
 mod hold;
 mod image;
-mod message;
 mod operation;
 mod output;
+mod refusal;
 mod relocate;
 
 use skep_cluster::{StatePart, Store, Timestamp, hosts::NodeQuery};
 
 use self::draft::Draft;
 pub use self::{
-    archive::backup_command,
+    archive::{backup_command, soften_doubt, stays_down},
     hold::Hold,
-    message::{TransferRefusal, TransferWarning},
     operation::{
         Backup, BackupMode, CopyChoice, Destination, Existing, ImageCopy, Move, MovedVolume,
         Restore, Site, Transfer, TransferRequest,
     },
     output::{ArchiveInfo, Protection, Recovery, SecondFile},
+    refusal::TransferRefusal,
 };
 
 /// A transfer, or the reason why the state of the nodes prevents it.

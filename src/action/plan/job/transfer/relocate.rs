@@ -11,13 +11,13 @@ use skep_cluster::{
 };
 
 use super::{
-    Destination, Existing, Move, MovedVolume, Site, Transfer, TransferRefusal, TransferWarning,
+    Destination, Existing, Move, MovedVolume, Site, Transfer, TransferRefusal,
     draft::{Draft, Planned, reject_foreign_containers, require_plain, site_names, with_size},
 };
 use crate::plan::{
     effects::{Turnover, running_tasks, volumes::pin_constraint},
     object::constraints::is_pin,
-    risk::Risk,
+    risk::{Details, MissingImage, Warning, WarningId},
 };
 
 /// The assumed copy rate for estimating the downtime, in bytes per second.
@@ -77,11 +77,20 @@ pub(super) fn plan(
     let volumes: Vec<MovedVolume> = volumes.collect::<Planned<_>>()?;
     let (needed, streamed) = sizes(&volumes).unzip();
     draft.check_space(&target, needed)?;
-    let binds = service.mounts.iter().filter(|mount| mount.host_path().is_some());
-    draft.warnings.extend(binds.map(|m| TransferWarning::BindMountStays(m.source.to_string())));
+    for mount in service.mounts.iter().filter(|mount| mount.host_path().is_some()) {
+        let text = format!(
+            "The bind mount {} is not copied. It must exist on the new node.",
+            mount.source
+        );
+        draft.warnings.push(Warning::caution(WarningId::BindMountStays, text));
+    }
     draft.query.attributes.extend([source.id.clone(), target.id.clone()]);
     if service.stack.is_some() {
-        draft.warnings.push(TransferWarning::UpdateComposeFile(pin.clone()));
+        let text = format!(
+            "The Compose file needs the constraint {pin}. A deploy that allows the old node is \
+             blocked."
+        );
+        draft.warnings.push(Warning::caution(WarningId::UpdateComposeFile, text));
     }
     draft.details.push(("constraint", pin.clone()));
     // Every byte is read a second time for the verification.
@@ -218,7 +227,10 @@ fn warn_about_other_copies(draft: &mut Draft<'_>, volume: &str, source: &Site, c
     nodes.remove(&source.id);
     if !nodes.is_empty() {
         let nodes = site_names(&Vec::from_iter(nodes.iter().map(|id| draft.site(id))));
-        draft.warnings.push(TransferWarning::CopyNotMoved { volume: volume.to_owned(), nodes });
+        let text = format!(
+            "The data of {volume} on {nodes} is not moved. To move that copy instead, use --from."
+        );
+        draft.warnings.push(Warning::danger(WarningId::CopyNotMoved, text));
     }
 }
 
@@ -252,17 +264,18 @@ fn check_turnover(
     let turnover = Turnover::of_transfer(moved, store);
     let prediction = turnover.assess(store);
     draft.query.merge(prediction.query);
-    for risk in prediction.risks {
-        match risk {
-            Risk::DataLeft(loss) => {
+    for warning in prediction.warnings {
+        match warning.details {
+            Some(Details::DataLoss(loss)) => {
                 let mount = format!("an anonymous volume at {}", loss.paths.join(", "));
                 return Err(TransferRefusal::UnmovableMount { service: loss.service, mount });
             }
-            Risk::ImageUnavailable { service, has_digest, .. } => {
+            Some(Details::MissingImage(MissingImage { has_digest, .. })) => {
+                let service = moved.name.to_string();
                 let node = target.name.clone();
                 return Err(TransferRefusal::ImageMissing { service, image, node, has_digest });
             }
-            risk => draft.warnings.push(TransferWarning::Replacement(risk)),
+            _ => draft.warnings.push(warning),
         }
     }
     // Only the container shows whether the image declares further volumes.
@@ -276,7 +289,8 @@ fn check_turnover(
         return Err(TransferRefusal::Unreadable { node: site.name, reason });
     }
     if store.node_facts().has_image(&target.id, &service.image) == Some(false) {
-        draft.warnings.push(TransferWarning::ImagePulled(image));
+        let text = format!("The downtime includes pulling {image}.");
+        draft.warnings.push(Warning::note(WarningId::ImagePulled, text));
     }
     Ok(())
 }

@@ -21,7 +21,7 @@ pub use self::{
 };
 use super::ConfirmMode;
 use crate::{
-    plan::risk::{Advice, Loss, Risk, Severity},
+    plan::risk::{Loss, Severity, Suggestion, Warning},
     spec::{DiffLine, StackObject},
 };
 
@@ -63,27 +63,13 @@ pub struct PlanOutline {
     pub verb: &'static str,
 }
 
-/// An operation that removes the cause of a warning.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Suggestion {
-    /// Moves the service with this name together with its data.
-    Move(String),
-    CopyImage(String),
-}
-
 impl Suggestion {
-    /// Returns the suggestion of the most severe risk that has one.
-    pub(in crate::plan) fn find<'r>(risks: impl IntoIterator<Item = &'r Risk>) -> Option<Self> {
-        let suggest = |risk: &Risk| match risk {
-            Risk::ImageUnavailable { image, .. } => Some(Self::CopyImage(image.clone())),
-            Risk::MovableWithData { service } => Some(Self::Move(service.clone())),
-            Risk::DataLeft(loss) if matches!(loss.advice[..], [Advice::Move(_), ..]) => {
-                Some(Self::Move(loss.service.clone()))
-            }
-            _ => None,
-        };
-        let found = risks.into_iter().filter_map(|risk| Some((risk.severity(), suggest(risk)?)));
-        found.min_by_key(|(severity, _)| std::cmp::Reverse(*severity)).map(|(_, found)| found)
+    /// Returns the suggestion of the most severe warning that has one.
+    pub(in crate::plan) fn find<'r>(
+        warnings: impl IntoIterator<Item = &'r Warning>,
+    ) -> Option<Self> {
+        let found = warnings.into_iter().filter(|warning| warning.suggestion.is_some());
+        found.min_by_key(|warning| std::cmp::Reverse(warning.severity))?.suggestion.clone()
     }
 }
 
@@ -151,7 +137,7 @@ impl PlanOutline {
     pub(in crate::plan) fn set_table(
         &mut self,
         rows: Vec<ServiceRow>,
-        risks: &[&Risk],
+        warnings: &[&Warning],
         store: &Store,
     ) {
         if rows.is_empty() {
@@ -164,7 +150,7 @@ impl PlanOutline {
             tasks => format!("Affects {} of {services}.", pluralize(tasks, "task", "tasks")),
         };
         self.scope = StackScope::of_rows(&rows, store);
-        self.verdict = Verdict::of_table(counts, &rows, risks, self.scope.as_ref(), store);
+        self.verdict = Verdict::of_table(counts, &rows, warnings, self.scope.as_ref(), store);
         self.services = rows;
     }
 

@@ -12,7 +12,7 @@ use super::{Level, new_service::describe as describe_new_service};
 use crate::{
     plan::{
         effects::Uptime,
-        risk::{Consequence, Risk},
+        risk::{Consequence, Warning},
     },
     spec::{diff::masked, image::image_of},
 };
@@ -157,10 +157,10 @@ impl ServiceRow {
         }
     }
 
-    /// Takes a risk of this service into account.
+    /// Takes a warning about this service into account.
     #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
-    pub(in crate::plan) fn add_risk(&mut self, risk: &Risk) {
-        match risk.consequence() {
+    pub(in crate::plan) fn add_warning(&mut self, warning: &Warning) {
+        match warning.consequence {
             Some(Consequence::DataLoss) => self.endangers_data = true,
             Some(Consequence::FailingTasks) => {
                 self.uptime = match self.uptime {

@@ -8,7 +8,7 @@ use skep_cluster::{Store, wiring::Affected};
 use super::{ServiceRow, StackScope};
 use crate::plan::{
     effects::{RequestGap, Uptime},
-    risk::{Consequence, Risk, Severity},
+    risk::{Consequence, Severity, Warning},
 };
 
 /// The number of characters that fit after the verdict's symbol on a terminal of 80 columns.
@@ -94,15 +94,15 @@ impl Verdict {
         Self { level: Level::Neutral, text: text.to_owned(), severity: Severity::Note, brief: None }
     }
 
-    /// Judges a plan by its effect on `services` and by all of its risks.
+    /// Judges a plan by its effect on `services` and by all of its warnings.
     pub(in crate::plan) fn new<'r>(
         services: &[ServiceRow],
-        risks: impl IntoIterator<Item = &'r Risk>,
+        warnings: impl IntoIterator<Item = &'r Warning>,
         store: &Store,
     ) -> Self {
-        let risks: Vec<&Risk> = risks.into_iter().collect();
+        let warnings: Vec<&Warning> = warnings.into_iter().collect();
         let having =
-            |consequence| risks.iter().filter(move |r| r.consequence() == Some(consequence));
+            |consequence| warnings.iter().filter(move |w| w.consequence == Some(consequence));
         let breaks_route = having(Consequence::BrokenRoute).next().is_some();
         let mut sentences = describe_harm(services, store);
         sentences.extend(breaks_route.then(|| BROKEN_ROUTE.to_owned()));
@@ -111,7 +111,7 @@ impl Verdict {
             sentences.extend(describe_request_gap(services));
         }
         let levels = services.iter().map(ServiceRow::level);
-        let severity = having(Consequence::Downtime).map(|risk| risk.severity()).max();
+        let severity = having(Consequence::Downtime).map(|warning| warning.severity).max();
         let is_dangerous = breaks_route || severity == Some(Severity::Danger);
         Self {
             level: levels
@@ -129,7 +129,7 @@ impl Verdict {
     pub(in crate::plan) fn of_table(
         counts: String,
         services: &[ServiceRow],
-        risks: &[&Risk],
+        warnings: &[&Warning],
         scope: Option<&StackScope>,
         store: &Store,
     ) -> Self {
@@ -138,7 +138,7 @@ impl Verdict {
             counts.chars().count() + 1 + short.chars().count() <= LINE_WIDTH
         };
         let breaks_route =
-            risks.iter().any(|risk| risk.consequence() == Some(Consequence::BrokenRoute));
+            warnings.iter().any(|warning| warning.consequence == Some(Consequence::BrokenRoute));
         let harmed = count_harmed(services);
         let describe = |naming| {
             if harmed > 0 {
@@ -173,7 +173,7 @@ impl Verdict {
         }
 
         let brief = Some(Brief { counts, effect, aside });
-        Self { brief, ..Self::new(services, risks.iter().copied(), store) }
+        Self { brief, ..Self::new(services, warnings.iter().copied(), store) }
     }
 
     pub(super) fn headline(&self) -> Headline {

@@ -16,10 +16,7 @@ use super::{
     is_same_except_policy, removed_since, reverted_versions, rollback_spec,
 };
 use crate::{
-    plan::{
-        object::document::missing_references,
-        stack::{SkipReason, StackWarning},
-    },
+    plan::{object::document::missing_references, risk::Warning, stack::SkipReason},
     spec::{StackObject, image::image_of},
 };
 
@@ -37,7 +34,7 @@ pub struct PastDeploy {
     /// example: `web: image web:2 → web:1`.
     pub changes: Vec<String>,
     /// A warning for each service that a rollback would neither change nor recreate.
-    pub skipped: Vec<StackWarning>,
+    pub skipped: Vec<Warning>,
     /// Whether a spec from this deploy was reverted by the next change.
     pub is_undone: bool,
     /// Whether a rollback would change only update policies.
@@ -126,11 +123,7 @@ impl PastDeploy {
     }
 
     fn skip(&mut self, name: &str, reason: SkipReason) {
-        self.skipped.push(StackWarning::Skipped {
-            kind: StackObject::Service,
-            name: name.into(),
-            reason,
-        });
+        self.skipped.push(reason.warning(StackObject::Service, name));
     }
 }
 

@@ -14,7 +14,7 @@ use crate::plan::{
         },
     },
     object::{Names, Profile, Refusal, Request, RolloutRole, Targets, document::set_field},
-    risk::Risk,
+    risk::{Warning, WarningId},
 };
 
 pub(super) struct SetAvailability<'a>(pub &'a Availability);
@@ -95,27 +95,33 @@ pub(in crate::plan) fn predict_drain(
     stops: impl Fn(&Task) -> bool,
     store: &Store,
 ) -> Prediction {
-    let mut risks = Vec::new();
+    let mut warnings = Vec::new();
     let can_take_tasks = |other: &Node| {
         other.id != node.id
             && other.state == NodeState::Ready
             && other.availability == Availability::Active
     };
     if count_live_tasks(node, store) > 0 && !store.nodes().any(can_take_tasks) {
-        risks.push(Risk::NoOtherNode);
+        let text = "All tasks on this node stay down because no other node is ready and active.";
+        warnings.push(Warning::danger(WarningId::NoOtherNode, text));
     }
     // A node is usually drained in order to shut it down.
     let after = store.quorum().with_node_down(&node.id);
     if store.quorum().has_active_vote(&node.id) && after.fault_tolerance().is_none() {
-        risks.push(Risk::ManagerNeededForQuorum {
-            node: node.hostname.to_string(),
-            remaining: after.reachable(),
-            total: after.total(),
-            needed: after.needed(),
-        });
+        let name = &node.hostname;
+        let text = match after.total() {
+            1 => format!("{name} is the only manager. Don't shut it down after the drain."),
+            total => format!(
+                "Don't shut {name} down after the drain. That leaves {} of {total} managers, and \
+                 quorum needs {}.",
+                after.reachable(),
+                after.needed()
+            ),
+        };
+        warnings.push(Warning::caution(WarningId::ManagerNeededForQuorum, text));
     }
     let mut prediction = predict_evictions(node, stops, store);
     prediction.summary = eviction_summary(&prediction.leaving, "no tasks are running on this node");
-    prediction.risks.splice(0..0, risks);
+    prediction.warnings.splice(0..0, warnings);
     prediction
 }

@@ -11,7 +11,7 @@ use crate::plan::{
         node::{count_live_tasks, removal_risks},
     },
     object::{Names, Profile, Refusal, Request, RolloutRole, Targets},
-    risk::Risk,
+    risk::{Warning, WarningId},
 };
 
 pub(super) struct Remove;
@@ -53,15 +53,20 @@ impl NodeOperation for Remove {
 
     fn predict(&self, node: &Node, store: &Store) -> Prediction {
         // A removal also orphans the tasks that have already been replaced.
-        let mut risks = interrupted_update_risks(node, store, |_| true);
+        let mut warnings = interrupted_update_risks(node, store, |_| true);
         if node.never_joined() {
             let summary = "the entry is removed; this node never ran any tasks".into();
-            return Prediction { summary, risks, ..Prediction::default() };
+            return Prediction { summary, warnings, ..Prediction::default() };
         }
         if node.is_up() {
-            risks.insert(0, Risk::NodeMayBeRunning(node.state.clone()));
+            let text = format!(
+                "The node is {}. If it is still running, its tasks will be duplicated. Wait until \
+                 it is down.",
+                node.state
+            );
+            warnings.insert(0, Warning::caution(WarningId::NodeMayBeRunning, text));
         }
-        risks.extend(removal_risks(node, store));
+        warnings.extend(removal_risks(node, store));
         let summary = match store.tasks_on(&node.id).filter(|t| !t.state.is_terminal()).count() {
             0 => "the node is removed; any containers on it are left as they are".into(),
             n => {
@@ -69,7 +74,7 @@ impl NodeOperation for Remove {
             }
         };
         let stops = count_live_tasks(node, store) as u64;
-        Prediction { summary, risks, stops, is_destructive: true, ..Prediction::default() }
+        Prediction { summary, warnings, stops, is_destructive: true, ..Prediction::default() }
     }
 
     /// The removal is pending for as long as the node is listed.

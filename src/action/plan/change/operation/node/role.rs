@@ -9,7 +9,7 @@ use super::{NodeChangeState, NodeOperation};
 use crate::plan::{
     effects::{Prediction, node::predict_constraints},
     object::{Names, Profile, Refusal, Request, RolloutRole, Targets, document::set_field},
-    risk::Risk,
+    risk::{Warning, WarningId},
 };
 
 pub(super) struct Promote;
@@ -45,9 +45,17 @@ impl NodeOperation for Promote {
         let total = store.quorum().total() + 1;
         let spare = (store.quorum().reachable() + 1).checked_sub(needed(total));
         prediction.summary += &describe_managers(total - 1, total, spare);
-        prediction.quorum_risk = total.is_multiple_of(2).then_some(Risk::EvenManagerCount(total));
+        if total.is_multiple_of(2) {
+            let text = format!(
+                "{total} managers are no more fault tolerant than {}. Use an odd number.",
+                total - 1
+            );
+            prediction.quorum_warning = Some(Warning::caution(WarningId::EvenManagerCount, text));
+        }
         if !node.is_up() {
-            prediction.risks.insert(0, Risk::UnreachableManager(node.state.clone()));
+            let text =
+                format!("The node is {}. An unreachable manager weakens the quorum.", node.state);
+            prediction.warnings.insert(0, Warning::danger(WarningId::UnreachableManager, text));
         }
         prediction
     }
@@ -104,11 +112,18 @@ impl NodeOperation for Demote {
         let total = after.total();
         let spare = after.fault_tolerance();
         prediction.summary += &describe_managers(total + 1, total, spare);
-        prediction.quorum_risk =
-            (spare == Some(0)).then_some(Risk::NoFaultTolerance { remaining, total });
+        if spare == Some(0) {
+            let text = format!(
+                "One more manager failure would lose quorum ({remaining} of {total} managers \
+                 reachable)."
+            );
+            prediction.quorum_warning = Some(Warning::danger(WarningId::NoFaultTolerance, text));
+        }
         prediction.remaining_managers = Some(remaining);
         if node.is_leader() {
-            prediction.risks.insert(0, Risk::LeaderElection);
+            let text =
+                "This node is the leader. The Swarm accepts no changes until it elects a new one.";
+            prediction.warnings.insert(0, Warning::caution(WarningId::LeaderElection, text));
         }
         prediction
     }
