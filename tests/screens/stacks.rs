@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use skep::{
     action::{
         plan::{
-            Document, KnownObjects, PastDeploy, PastService, ReadBack, RecordedWrite, Recording,
-            SkipReason, StackPlan, Target, WriteTarget, docker_warning,
+            Document, KnownObjects, PastDeploy, PastService, Purpose, ReadBack, RecordedWrite,
+            Recording, SkipReason, StackPlan, Target, WriteTarget, docker_warning,
         },
         spec::StackObject,
     },
@@ -346,7 +346,7 @@ fn one_card_tracks_the_whole_deploy() {
     driver.keys("<c-r>");
     let Some((_, StackRequest::Undo(stack, done))) = stack_request(&driver) else { panic!() };
     assert_eq!((stack.as_str(), done.targets().len()), ("shop", 1));
-    record(&mut driver, Ok(Recording { is_rollback: true, ..deploy() }));
+    record(&mut driver, Ok(Recording { purpose: Purpose::Rollback, ..deploy() }));
     let screen = driver.screen(80, 24);
     assert!(screen.contains("Plan: undo deploy shop"), "{screen}");
 }

@@ -177,7 +177,7 @@ impl StackRequest {
         members: Option<Vec<Arc<Service>>>,
     ) -> Result<Recording, RecordError> {
         let mut recording = self.record(engine).await?;
-        if recording.is_standalone {
+        if recording.purpose.is_standalone() {
             return Ok(recording);
         }
 

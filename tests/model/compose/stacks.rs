@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use skep::{
     action::{
         plan::{
-            Blocker, ConfirmMode, Confirmation, CreatedIds, Details, Document, ReadBack,
+            Blocker, ConfirmMode, Confirmation, CreatedIds, Details, Document, Purpose, ReadBack,
             RecordedWrite, Recording, SkipReason, StackAction, StackChange, StackPlan, Step,
             Target, Warning, WarningId, WriteTarget, WrittenObjects, matches_write,
         },
@@ -504,7 +504,9 @@ fn rollback_undoes_only_what_the_deploy_wrote() {
     let web_rollback = undone.steps().into_iter().find(|step| step.name == "shop_web").unwrap();
     assert_eq!(web_rollback.after, stored(), "the spec is restored exactly, including the digest");
     assert_eq!(written.unrestored(&found).len(), 3);
-    let services = Recording::rollback("shop", &written, &found).undone.unwrap();
+    let Purpose::Undo(services) = Recording::rollback("shop", &written, &found).purpose else {
+        panic!("expected an undo")
+    };
     let services: Vec<&str> = services.iter().map(|(id, _)| id.as_str()).collect();
     assert_eq!(services, ["id-of-shop_new", "id-of-shop_web"]);
 

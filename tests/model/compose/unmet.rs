@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use skep::{
     action::{
-        plan::{Recording, StackPlan, WarningId, WriteTarget},
+        plan::{Purpose, Recording, StackPlan, WarningId, WriteTarget},
         spec::StackObject,
     },
     cluster::{
@@ -64,7 +64,7 @@ fn deploy_leaves_a_scheduled_run_alone_unless_its_tasks_change() {
 fn rotation_updates_a_scheduled_service_without_a_run_or_is_incomplete() {
     let rotate = |current: &str, mode, state| {
         let mut rotation = recording(cron_spec(1, "new"), cron_spec(1, current));
-        rotation.is_standalone = true;
+        rotation.purpose = Purpose::Content;
         let plan = plan_cron(&rotation, mode, state);
         (written_replicas(&plan), plan.unmet().count())
     };

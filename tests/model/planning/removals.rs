@@ -5,8 +5,8 @@ use skep::{
     action::{
         follow::{ActionTracker, Phase},
         plan::{
-            Blocker, Change, ConfirmMode, Document, Plan, RecordedWrite, Recording, StackPlan,
-            WriteTarget,
+            Blocker, Change, ConfirmMode, Document, Plan, Purpose, RecordedWrite, Recording,
+            StackPlan, WriteTarget,
         },
         spec::StackObject,
     },
@@ -119,7 +119,7 @@ fn recreated_service_uses_current_secrets_and_configs() {
     let plan_recreation = |spec: &serde_json::Value| {
         let recording = Recording {
             stack: "rc".into(),
-            is_rollback: true,
+            purpose: Purpose::Rollback,
             writes: vec![RecordedWrite {
                 kind: StackObject::Service,
                 target: WriteTarget::New(String::new()),

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use skep::{
     action::{
-        plan::{Blocker, Change, Document, Plan, StackPlan, WarningId, WriteTarget},
+        plan::{Blocker, Change, Document, Plan, Purpose, StackPlan, WarningId, WriteTarget},
         spec::{Rejection, StackObject, TemplateError},
     },
     cluster::{Delta, grant::ClusterNo},
@@ -182,7 +182,7 @@ fn volume_options_that_a_rollback_changes_are_shown_without_secrets() {
     };
     let mut rollback =
         recording(mounted(sent_spec(), "/new", "hunter3"), mounted(stored(), "/old", "hunter2"));
-    rollback.is_rollback = true;
+    rollback.purpose = Purpose::Rollback;
     let plan = plan(&rollback);
     let change = expected!(VolumeOptionsIgnored, "(device /old → /new")
         .find(&plan.changes[0].warnings)

@@ -11,7 +11,7 @@ use skep_cluster::{
 };
 
 use super::{
-    KnownObjects, RecordedWrite, Recording, StackChange, WriteTarget,
+    KnownObjects, Purpose, RecordedWrite, Recording, StackChange, WriteTarget,
     rotate::{
         breaks_docker_deploy, existing_target, family_of, find_version, may_belong_to,
         referenced_ids, replace_references_in, rotation_note, set_family, version_name,
@@ -182,7 +182,8 @@ impl Recording {
         let existing = objects
             .of_kind(kind.object())
             .find(|object| name_of(object).eq_ignore_ascii_case(&name));
-        let mut recording = Self { stack: name.clone(), is_standalone: true, ..Self::default() };
+        let mut recording =
+            Self { stack: name.clone(), purpose: Purpose::Content, ..Self::default() };
         // The original may have been removed since it was last rotated.
         let newest_version = || {
             let versions = objects.of_kind(kind.object());

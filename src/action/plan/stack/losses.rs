@@ -22,7 +22,9 @@ impl StackPlan {
                 losses.extend(warning.loss(Notation::Compose));
             }
         }
-        losses.extend(self.changes.iter().flat_map(|change| change.losses(self.is_rollback)));
+        losses.extend(
+            self.changes.iter().flat_map(|change| change.losses(self.purpose.is_rollback())),
+        );
         losses
     }
 

@@ -2,6 +2,7 @@
 //! removes or leaves unchanged.
 
 mod blocker;
+mod build;
 mod canary;
 mod content;
 mod credentials;
@@ -55,7 +56,7 @@ pub use ignored_keys::{
 pub(crate) use kept_secrets::stand_ins_for_removed_secrets;
 pub use order::{Condition, Dependency, DependencyFailure, Gate, Readiness, Stage};
 pub use private::hide_private_drift;
-pub use recording::{ForeignNetwork, KnownObjects, RecordedWrite, Recording, WriteTarget};
+pub use recording::{ForeignNetwork, KnownObjects, Purpose, RecordedWrite, Recording, WriteTarget};
 pub use rollback::{WrittenObjects, credentials_lost};
 pub use rotate::Rotation;
 pub use silence::{SilenceError, SilenceRequest};
@@ -64,10 +65,9 @@ pub(crate) use steps::written_spec;
 pub use steps::{ApprovedStack, CreatedIds, matches_write};
 pub use unset_variables::{DotEnv, UnsetVariables};
 
-use std::{cmp::Reverse, collections::HashSet, sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use serde_json::Value;
-use skep_base::sort::SharedSort;
 use skep_cluster::{
     RolledBackDeploy, Store,
     grant::ClusterNo,
@@ -78,17 +78,11 @@ use skep_cluster::{
 use crate::{
     plan::{
         effects::Uptime,
-        object::{document::missing_references, id_of, name_of},
-        review::{
-            ConfirmMode, ServiceRow, StackAction, StackScope, Verdict, churn::Churn,
-            outline::object_names,
-        },
-        risk::{Severity, Warning, WarningId, WarningKey},
+        object::document::missing_references,
+        review::{ConfirmMode, ServiceRow, StackAction, StackScope, Verdict, churn::Churn},
+        risk::{Warning, WarningId, WarningKey},
     },
-    spec::{
-        Adjustment, ApiVersion, DiffLine, PrivateValues, StackObject, diff, fields::fields,
-        validate::adjust,
-    },
+    spec::{DiffLine, PrivateValues, StackObject, diff, fields::fields},
 };
 
 /// The planned change to one object of a stack.
@@ -181,13 +175,7 @@ pub struct StackPlan {
     checks_secrets: bool,
     /// How long each task is monitored, if this is a canary rollout.
     monitor: Option<Duration>,
-    /// Whether the plan counts as a deploy. This is false if it only restores update policies.
-    is_deploy: bool,
-    is_rollback: bool,
-    /// Whether the plan creates or rotates one secret or config, or undoes that.
-    is_standalone: bool,
-    /// Whether the services of each round must converge before the next write is sent.
-    is_one_at_a_time: bool,
+    purpose: Purpose,
     /// The deploy that this plan rolls back, if any.
     pub undone: Option<RolledBackDeploy>,
     /// Warnings from earlier versions of this plan, each with the name of its object.
@@ -196,182 +184,6 @@ pub struct StackPlan {
 }
 
 impl StackPlan {
-    /// Builds a plan by comparing the recorded writes with the objects that the Docker CLI read.
-    /// The effects on tasks are predicted from `store`.
-    pub fn new(cluster: ClusterNo, recording: &Recording, store: &Store) -> Self {
-        let recording =
-            &*rollback::with_renewed_references(recording.without_blocked_writes(store), store);
-        let mut plan = Self {
-            cluster,
-            swarm: store.info().id.clone(),
-            stack: recording.stack.clone(),
-            changes: Vec::new(),
-            warnings: Vec::new(),
-            images: Vec::new(),
-            query: NodeQuery::default(),
-            not_checked: None,
-            blockers: recording.blockers.clone(),
-            excluded: recording.excluded.clone(),
-            confirm: ConfirmMode::Yes,
-            rows: Vec::new(),
-            scope: None,
-            verdict: Verdict::neutral(""),
-            command: recording.command.clone(),
-            private_values: recording.private_values.clone(),
-            checks_secrets: false,
-            monitor: recording.watch,
-            is_rollback: recording.is_rollback,
-            is_deploy: !recording.restores_policies && !recording.is_standalone,
-            is_standalone: recording.is_standalone,
-            is_one_at_a_time: recording.is_standalone && !recording.is_rollback,
-            undone: recording.undone.clone().map(|written| {
-                let stack = store.relations().stack(&recording.stack);
-                let services = stack.map(|stack| stack.services.to_vec()).unwrap_or_default();
-                RolledBackDeploy { changed: written, services }
-            }),
-            seen_warnings: HashSet::new(),
-            churn: Churn::default(),
-        };
-        let names = known_names(recording, store);
-        for write in &recording.writes {
-            if plan.is_one_at_a_time
-                && let Some(skipped) = content::skipped_rerun(write, recording, store)
-            {
-                plan.warnings.push(skipped);
-                continue;
-            }
-            let (mut write, adjustments) = as_stored(write, recording, store);
-            if write.kind == StackObject::Service && plan.is_deploy && !recording.is_rollback {
-                plan.keep_what_files_cannot_change(&mut write, recording, store);
-            }
-            let write = &write;
-            let change = match write.kind {
-                kind if write.target.is_removed() && kind != StackObject::Service => {
-                    plan_removal(write, recording)
-                }
-                StackObject::Network => plan_network(write, recording),
-                StackObject::Secret => plan_secret(write, recording),
-                StackObject::Config => plan_config(write, recording),
-                StackObject::Service => service::plan_service(write, recording, store, &names),
-            };
-            let Some(mut change) = change else {
-                plan.blockers.push(Blocker::Vanished { kind: write.kind });
-                continue;
-            };
-            for adjustment in &adjustments {
-                match adjustment.rejection() {
-                    Some(reason) => plan.blockers.push(change.rejected(reason)),
-                    None => change.warnings.push(adjustment.into()),
-                }
-            }
-            if change.is_config_content_change() {
-                plan.blockers.push(Blocker::ConfigChanged { name: change.name.clone() });
-            }
-            if let Some(silences) = &recording.silences {
-                silences.describe(&mut change);
-            } else if recording.is_standalone {
-                content::describe_content(&mut change, recording);
-            }
-            if recording.is_rollback {
-                change.warnings.extend(plan_risks::volume_options(&change, recording));
-            }
-            change.warnings.extend(plan_risks::initial_password(&change, recording));
-            change.warnings.extend(plan_risks::started_service(&change));
-            change.warnings.extend(plan_risks::new_object_warnings(&change, recording, store));
-            change.warnings.extend(env_files::kept_quotes(&change, recording));
-            change.warnings.extend(emptied_values::emptied_values(&change, recording));
-            plan.changes.push(change);
-        }
-        plan.blockers.extend(order::plan_waits(&mut plan.changes, recording, store));
-        plan.changes.iter_mut().for_each(|change| order::warn_about_migrations(change, store));
-        if plan.is_one_at_a_time {
-            plan.warnings.extend(rotation_order::plan_rounds(&mut plan.changes, store));
-        } else {
-            let warnings =
-                rotation_order::warn_about_deploy(&mut plan.changes, &recording.excluded, store);
-            plan.warnings.extend(warnings);
-        }
-        plan.changes.shared_sort_by_cached_key(|change| {
-            let is_removal = change.action == StackAction::Remove;
-            let order =
-                if is_removal { StackObject::REMOVE_ORDER } else { StackObject::CREATE_ORDER };
-            let kind = order.iter().position(|kind| *kind == change.kind);
-            (is_removal, kind, change.round, recording.dependency_rank(change), change.name.clone())
-        });
-        plan.changes = ports::ordered(plan.changes);
-        plan.blockers.extend(order::order_blockers(&plan.changes));
-        plan.blockers.extend(blocker::rejected_specs(&plan.changes, store));
-        if recording.is_rollback {
-            plan.blockers.extend(
-                plan.changes.iter().flat_map(|change| change.missing_reference_blockers(store)),
-            );
-        }
-        plan.blockers.extend(blocker::names_taken(&plan.changes, recording, store));
-        plan.blockers.extend(ports::conflict_blockers(&plan.changes, store));
-        // Undoing a failed deploy also undoes its rotation, as the user expects.
-        if plan.is_deploy && recording.undone.is_none() {
-            for change in &mut plan.changes {
-                change.warnings.extend(plan_risks::undone_rotations(change, store));
-            }
-        }
-        if !recording.is_rollback && plan.is_deploy {
-            let drift = recording.drift.as_ref();
-            for change in &mut plan.changes {
-                let overwritten = drift.and_then(|drift| plan_risks::reverted_drift(change, drift));
-                change.warnings.extend(overwritten);
-                change.warnings.extend(plan_risks::kept_image(change));
-                change.warnings.extend(image_changes::downgrade(change));
-                change.warnings.extend(image_changes::restart_for_digest(change, store));
-                if recording.is_from_compose_spec() {
-                    change.warnings.extend(plan_risks::reparsed_variables(change));
-                }
-            }
-        }
-        plan_risks::add_plan_warnings(&mut plan, recording, store);
-        kept_secrets::drop_notes_on_changed_files(&mut plan);
-        credentials::plan_refresh(&mut plan, recording, store);
-        plan.warnings.shared_sort_by_key(|warning| Reverse(warning.severity));
-        if !recording.is_standalone {
-            plan.images = images::describe_availability(&plan.changes, store);
-        }
-        for change in &mut plan.changes {
-            plan.query.merge(std::mem::take(&mut change.query));
-        }
-        plan.not_checked = plan.query.describe_gaps(store);
-        if !plan.has_changes() {
-            plan.warnings.retain(|warning| !ignored_keys::is_harmless(warning));
-        }
-        let services = plan.changes.iter().filter(|change| change.kind == StackObject::Service);
-        plan.churn = Churn::observe(services.map(|change| change.name.as_str()), store);
-        plan.add_table(&names, recording.drift.as_ref(), store);
-        let has_danger = plan.all_warnings().any(|warning| warning.severity == Severity::Danger);
-        if has_danger || plan.changes.iter().any(|change| change.is_dangerous) {
-            plan.confirm = ConfirmMode::Type(plan.stack.clone());
-        }
-        plan
-    }
-
-    /// Keeps the rotated secrets and the options of existing volumes in the new spec of a service.
-    fn keep_what_files_cannot_change(
-        &mut self,
-        write: &mut RecordedWrite,
-        recording: &Recording,
-        store: &Store,
-    ) {
-        let secrets = kept_secrets::keep_rotated_secrets(write, recording, store);
-        if !secrets.is_empty() {
-            self.command = rotate::command_with_versions(&self.command);
-        }
-        let volumes = volume_options::keep_volume_options(write, recording, &mut self.query, store);
-
-        // Several services may share a secret or a volume.
-        for warning in secrets.into_iter().chain(volumes) {
-            if !self.warnings.contains(&warning) && !recording.warnings.contains(&warning) {
-                self.warnings.push(warning);
-            }
-        }
-    }
-
     /// Returns the cluster that the plan was built for.
     pub fn cluster(&self) -> ClusterNo {
         self.cluster
@@ -379,13 +191,13 @@ impl StackPlan {
 
     /// Returns true if the plan creates or rotates one secret or config, or undoes that.
     pub fn is_standalone(&self) -> bool {
-        self.is_standalone
+        self.purpose.is_standalone()
     }
 
     /// Returns true if the plan has to wait for services between its writes. Such a plan is
     /// applied through `PlanTracker::send_in_turn`.
     pub fn is_sequential(&self) -> bool {
-        self.is_one_at_a_time || self.waits_for_dependencies()
+        self.purpose.is_one_at_a_time() || self.waits_for_dependencies()
     }
 
     /// Returns true if any object changes. Refreshing registry credentials is not a change.
@@ -508,103 +320,13 @@ impl StackChange {
     }
 }
 
-/// Returns the write with its spec as the engine would store it, and the adjustments made.
-fn as_stored(
-    write: &RecordedWrite,
-    recording: &Recording,
-    store: &Store,
-) -> (RecordedWrite, Vec<Adjustment>) {
-    let mut write = write.clone();
-    if write.kind != StackObject::Service {
-        return (write, Vec::new());
-    }
-    let current = recording.known_objects.by_name(write.kind, name_of(&write.body));
-    let current = current.map_or(&Value::Null, |service| &service["Spec"]);
-    let adjustments = adjust(&mut write.body, current, ApiVersion::parse(&store.info().api));
-    (write, adjustments)
-}
-
-/// Plans the removal of a network, secret or config.
-fn plan_removal(write: &RecordedWrite, recording: &Recording) -> Option<StackChange> {
-    let WriteTarget::Removed(id) = &write.target else { return None };
-    let existing = recording.known_objects.by_id(write.kind, id)?;
-    let mut change = StackChange::new(write, name_of(existing), existing.clone(), Value::Null);
-    change.is_dangerous = true;
-    Some(change)
-}
-
-/// Plans the change to a network. An existing network is never updated.
-fn plan_network(write: &RecordedWrite, recording: &Recording) -> Option<StackChange> {
-    let name = name_of(&write.body);
-    let existing = recording
-        .known_objects
-        .of_kind(StackObject::Network)
-        .find(|network| name_of(network) == name);
-    let Some(existing) = existing else {
-        return Some(StackChange::new(write, name, Value::Null, write.body.clone()));
-    };
-    let mut change = StackChange::new(write, name, existing.clone(), existing.clone());
-    change.add_immutable(network::differences(&write.body, existing));
-    Some(change)
-}
-
-/// Plans the change to a secret. Its content can't be read, and only its labels can be updated.
-fn plan_secret(write: &RecordedWrite, recording: &Recording) -> Option<StackChange> {
-    let name = name_of(&write.body);
-    let WriteTarget::Existing { id, .. } = &write.target else {
-        return Some(StackChange::new(write, name, Value::Null, write.body.clone()));
-    };
-    let before = recording.known_objects.by_id(write.kind, id)?["Spec"].clone();
-    let mut submitted = write.body.clone();
-    if let Some(spec) = submitted.as_object_mut() {
-        spec.remove("Data");
-    }
-    // The check of the content writes the hashes, which are no change to review.
-    secret_hashes::copy_hashes(&before, &mut submitted);
-    let mut after = recording.normalize_spec(&submitted, &before);
-    let drivers = unmet::keep_drivers(&before, &mut after);
-    let mut change = StackChange::new(write, name, before, after);
-    change.add_immutable(drivers);
-
-    if recording.blockers.contains(&Blocker::SecretChanged { name: name.to_owned() }) {
-        change.descriptions.push("content changed".into());
-    } else if !write.body["Data"].is_null() && !recording.compared_secrets.contains(&change.name) {
-        let text = "Not compared, because it has no hash yet. The deploy stops if it has changed.";
-        change.warnings.push(Warning::note(WarningId::SecretNotCompared, text));
-    }
-    Some(change)
-}
-
-/// Plans the change to a config. Only its labels can be updated.
-fn plan_config(write: &RecordedWrite, recording: &Recording) -> Option<StackChange> {
-    let name = name_of(&write.body);
-    let WriteTarget::Existing { id, .. } = &write.target else {
-        return Some(StackChange::new(write, name, Value::Null, write.body.clone()));
-    };
-    let before = recording.known_objects.by_id(write.kind, id)?["Spec"].clone();
-    let mut after = recording.normalize_spec(&write.body, &before);
-    let drivers = unmet::keep_drivers(&before, &mut after);
-    let mut change = StackChange::new(write, name, before, after);
-    change.add_immutable(drivers);
-    if change.before["Data"] != change.after["Data"] {
-        change.descriptions = vec!["content changed".into()];
-        change
-            .warnings
-            .push(Warning::caution(WarningId::ConfigChanged, "Configs are immutable.").lasting());
-    }
-    Some(change)
-}
-
 impl Recording {
     /// Returns the submitted spec in the engine's notation, given the current spec `before`.
     fn normalize_spec(&self, submitted: &Value, before: &Value) -> Value {
-        if self.is_rollback { submitted.clone() } else { align_notation(submitted, before) }
+        if self.purpose.is_rollback() {
+            submitted.clone()
+        } else {
+            align_notation(submitted, before)
+        }
     }
-}
-
-/// Returns the ID and the name of each network and node.
-fn known_names<'a>(recording: &'a Recording, store: &'a Store) -> Vec<(&'a str, &'a str)> {
-    let from_recording = recording.known_objects.of_kind(StackObject::Network);
-    let from_recording = from_recording.map(|network| (id_of(network), name_of(network)));
-    from_recording.chain(object_names(store)).collect()
 }

@@ -51,7 +51,7 @@ impl StackPlan {
             let Some(Details::UndoneRotation { kind, earlier, .. }) = &group.warning.details else {
                 return None;
             };
-            let advice = if self.is_rollback {
+            let advice = if self.purpose.is_rollback() {
                 "If the earlier version has leaked, rotate it again afterward"
             } else {
                 "To keep it, put the new content in the file that the stack reads"

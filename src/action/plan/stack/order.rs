@@ -357,13 +357,14 @@ impl StackPlan {
             let round = change.and_then(|change| change.round);
             let is_same_round = round.is_some() && round == last_round;
             last_round = round;
-            let needs_gate = if self.is_one_at_a_time { !is_same_round } else { !new.is_empty() };
+            let needs_gate =
+                if self.purpose.is_one_at_a_time() { !is_same_round } else { !new.is_empty() };
             if !needs_gate && let Some(stage) = stages.last_mut() {
                 stage.steps.end += 1;
                 continue;
             }
 
-            let gate = if self.is_one_at_a_time {
+            let gate = if self.purpose.is_one_at_a_time() {
                 Gate::Convergence
             } else {
                 Gate::Dependencies(new.into_iter().cloned().collect())

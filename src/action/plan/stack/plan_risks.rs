@@ -28,37 +28,15 @@ use crate::{
     spec::{StackObject, VolumeChange, image::image_of},
 };
 
-/// Adds the warnings that apply to the whole plan.
-pub(super) fn add_plan_warnings(plan: &mut StackPlan, recording: &Recording, store: &Store) {
-    plan.warnings.extend(recording.warnings.iter().cloned());
-    if recording.is_standalone {
-        return;
-    }
-    let warnings = wiring_risks(plan, recording, store);
-    plan.warnings.extend(warnings);
-    plan.warnings.extend(address_shortages(plan, store));
-    add_split_volumes(plan, store);
-    if !recording.restores_policies {
-        plan.warnings.extend(no_digest_warnings(plan, recording));
-        plan.warnings.extend(missing_image_warning(plan, recording, store));
-    }
-    if let Some(watch) = recording.watch {
-        let remarks = plan.canary_notes(watch);
-        plan.warnings.extend(remarks);
-    }
+/// Adds the warnings about the services that the Compose files leave out.
+pub(super) fn warn_about_unlisted_services(plan: &mut StackPlan, recording: &Recording) {
     let is_planned = |name: &str| {
         plan.changes.iter().any(|change| change.kind == StackObject::Service && change.name == name)
     };
     let is_in_stack = |service: &&Value| {
         service["Spec"]["Labels"]["com.docker.stack.namespace"] == recording.stack.as_str()
     };
-    let drift = recording.drift.as_ref();
-    if let Some(deploy) = drift.and_then(|drift| drift.unfinished.as_ref()) {
-        plan.warnings.push(Warning::note(WarningId::UnfinishedDeploy, deploy.describe()));
-    }
-    if recording.is_rollback {
-        return;
-    }
+
     let services = recording.known_objects.of_kind(StackObject::Service).filter(is_in_stack);
     let orphans: Vec<String> = services
         .map(|service| name_of(service).to_owned())
@@ -79,6 +57,18 @@ pub(super) fn add_plan_warnings(plan: &mut StackPlan, recording: &Recording, sto
             format!("Service {service} is not in the Compose files. Use --prune to remove it.");
         plan.warnings.push(Warning::caution(WarningId::NotInFiles, text).about(&service));
     }
+}
+
+/// Adds the warnings that follow from the new specs of all services together.
+pub(super) fn warn_about_combined_specs(
+    plan: &mut StackPlan,
+    recording: &Recording,
+    store: &Store,
+) {
+    let broken = wiring_risks(plan, recording, store);
+    plan.warnings.extend(broken);
+    plan.warnings.extend(address_shortages(plan, store));
+    add_split_volumes(plan, store);
 }
 
 /// Returns the routes and dependencies that the deploy breaks.
@@ -126,16 +116,11 @@ fn address_shortages(plan: &StackPlan, store: &Store) -> Vec<Warning> {
 }
 
 /// Returns the warnings about a network or a secret that `change` creates.
-pub(super) fn new_object_warnings(
-    change: &StackChange,
-    recording: &Recording,
-    store: &Store,
-) -> Vec<Warning> {
+pub(super) fn new_object_warnings(change: &StackChange, store: &Store) -> Vec<Warning> {
     match change.kind {
         _ if change.action != StackAction::Create => Vec::new(),
         StackObject::Network => subnets::conflicts(&change.after, store),
-        // The plan for a single secret has this in its description.
-        StackObject::Secret if !recording.is_standalone => {
+        StackObject::Secret => {
             let content = Content::from_spec(&change.after).filter(Content::is_line_with_newline);
             let text =
                 "The secret ends with a newline, which some programs read as part of a password.";
@@ -157,10 +142,7 @@ pub(super) fn volume_options(change: &StackChange, recording: &Recording) -> Vec
 }
 
 /// Warns if `change` gives a database another secret for the password that it was initialized with.
-pub(super) fn initial_password(change: &StackChange, recording: &Recording) -> Option<Warning> {
-    if recording.is_rollback {
-        return None;
-    }
+pub(super) fn initial_password(change: &StackChange) -> Option<Warning> {
     let before = initial_passwords(&change.before);
     let is_replaced = |(variable, id): &(&str, &str)| {
         before.iter().any(|(old_variable, old_id)| old_variable == variable && old_id != id)
@@ -316,7 +298,7 @@ fn images_without_digest(plan: &StackPlan) -> impl Iterator<Item = &str> {
 
 /// Warns about images that may not exist: the registry did not resolve them, no task runs them, and
 /// the lookups on the nodes were inconclusive.
-fn missing_image_warning(
+pub(super) fn missing_image_warning(
     plan: &StackPlan,
     recording: &Recording,
     store: &Store,
@@ -332,7 +314,7 @@ fn missing_image_warning(
 }
 
 /// Warns about new images that are written without a digest, with one warning per cause.
-fn no_digest_warnings(plan: &StackPlan, recording: &Recording) -> Vec<Warning> {
+pub(super) fn no_digest_warnings(plan: &StackPlan, recording: &Recording) -> Vec<Warning> {
     let mut images: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     let is_new = |image: &&str| {
         plan.changes

@@ -9,7 +9,7 @@ use serde_json::Value;
 use skep_base::{sort::SharedSort, text::shell_quote};
 use skep_cluster::{Drift, STACK_LABEL, ServiceId};
 
-use super::{Blocker, Dependency, UnsetReference};
+use super::{Blocker, Dependency, SilenceRequest, UnsetReference};
 use crate::{
     plan::{
         object::{Credentials, id_of, name_of},
@@ -93,9 +93,48 @@ pub struct ForeignNetwork {
     pub is_swarm_scoped: bool,
 }
 
+/// The request that a [`Recording`] stands for. Each has its own builder in `build.rs`.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub enum Purpose {
+    /// Deploys Compose files, or removes a stack.
+    #[default]
+    Deploy,
+    /// Undoes the deploy that wrote these services, each with its version before that deploy.
+    Undo(Vec<(ServiceId, u64)>),
+    /// Restores earlier specs without reinstating the previous deploy. That includes an undo that
+    /// recreates a service, whose new ID was not part of that deploy.
+    Rollback,
+    /// Restores the original update policies, during or after a canary rollout.
+    RestorePolicies,
+    /// Creates or rotates one secret or config.
+    Content,
+    UndoRotation,
+    /// Creates and removes the configs that store silences.
+    Silence(Box<SilenceRequest>),
+}
+
+impl Purpose {
+    /// Returns true if the specs came from the engine, so that they are written unmodified.
+    pub(super) fn is_rollback(&self) -> bool {
+        matches!(self, Self::Undo(_) | Self::Rollback | Self::RestorePolicies | Self::UndoRotation)
+    }
+
+    /// Returns true if the request is about a secret or config, and not about a stack.
+    pub fn is_standalone(&self) -> bool {
+        matches!(self, Self::Content | Self::UndoRotation | Self::Silence(_))
+    }
+
+    /// Returns true if the services of each round must converge before the next write is sent.
+    pub(super) fn is_one_at_a_time(&self) -> bool {
+        matches!(self, Self::Content | Self::Silence(_))
+    }
+}
+
 /// Everything that was recorded for one deploy.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Recording {
+    pub purpose: Purpose,
+    /// The name of the stack, or of the object if the purpose is standalone.
     pub stack: String,
     /// The writes of the CLI, in the order in which it sent them.
     ///
@@ -137,25 +176,10 @@ pub struct Recording {
     pub history_errors: Vec<String>,
     /// The command that was recorded.
     pub command: String,
-    /// Whether this restores earlier specs. Those came from the engine, so they are written
-    /// unmodified. Services that are not included are left alone without a warning.
-    pub is_rollback: bool,
-    /// The services that the deploy being undone wrote, each with its version before that deploy.
-    ///
-    /// This is `None` if no deploy is undone, or if services are recreated. A recreated service has
-    /// a new ID, so it was not part of the previous deploy.
-    pub undone: Option<Vec<(ServiceId, u64)>>,
     /// The names of the migrations that the deploy being undone created.
     pub new_migrations: Vec<String>,
     /// For each service that an undo writes, the names of the migrations that depend on it.
     pub needed_by: BTreeMap<String, Vec<String>>,
-    /// Whether this creates or rotates one secret or config, or undoes that. It is then no deploy,
-    /// and `stack` is the name of that object.
-    pub is_standalone: bool,
-    /// The request, if the configs that this creates and removes are silences.
-    pub silences: Option<super::SilenceRequest>,
-    /// Whether this only restores the original update policies, during or after a canary rollout.
-    pub restores_policies: bool,
     /// How long each task is monitored, if this is a canary rollout.
     pub watch: Option<Duration>,
 }

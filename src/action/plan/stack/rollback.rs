@@ -7,7 +7,7 @@ use skep_base::text::shell_quote;
 use skep_cluster::{RestartCondition, ServiceId, Store, TaskState, spec::same_spec};
 
 use super::{
-    PastDeploy, RecordedWrite, Recording, SkipReason, WriteTarget, matches_write,
+    PastDeploy, Purpose, RecordedWrite, Recording, SkipReason, WriteTarget, matches_write,
     scheduled::with_scheduled_replicas_of, secret_hashes::without_hashes,
 };
 use crate::{
@@ -234,12 +234,15 @@ impl Recording {
     /// Builds the rollback of a deploy. `current_objects` holds the current state of
     /// each written object.
     pub fn rollback(stack: &str, written: &WrittenObjects, current_objects: &[ReadBack]) -> Self {
+        let purpose = if written.is_rotation() {
+            Purpose::UndoRotation
+        } else {
+            written.services(current_objects).map_or(Purpose::Rollback, Purpose::Undo)
+        };
         let mut recording = Self {
+            purpose,
             stack: stack.to_owned(),
             command: format!("# back to what stack {} was before", shell_quote(stack)),
-            is_rollback: true,
-            is_standalone: written.is_rotation(),
-            undone: written.services(current_objects).filter(|_| !written.is_rotation()),
             ..Self::default()
         };
         for (object, current) in written.0.iter().zip(current_objects) {
@@ -281,7 +284,7 @@ impl Recording {
             stack: past.stack.clone(),
             command: format!("# back to an earlier deploy of stack {}", shell_quote(&past.stack)),
             warnings: past.skipped.clone(),
-            is_rollback: true,
+            purpose: Purpose::Rollback,
             ..Self::default()
         };
         for (service, current) in past.services.iter().zip(current_objects) {
@@ -342,8 +345,10 @@ impl Recording {
             recording.to_mut().skip_writes(|_, write, name| {
                 running(self.needed_by.get(name).filter(|_| write.kind == StackObject::Service)?)
             });
-            if recording.writes.len() < self.writes.len() {
-                recording.to_mut().undone = None;
+            if recording.writes.len() < self.writes.len()
+                && matches!(self.purpose, Purpose::Undo(_))
+            {
+                recording.to_mut().purpose = Purpose::Rollback;
             }
         }
         if self.writes.iter().any(|write| matches!(write.target, WriteTarget::Removed(_))) {
@@ -420,8 +425,7 @@ impl Recording {
         let mut recording = Self {
             stack: stack.to_owned(),
             command: format!("# the update policies of stack {}", shell_quote(stack)),
-            is_rollback: true,
-            restores_policies: true,
+            purpose: Purpose::RestorePolicies,
             ..Self::default()
         };
         for (current, policy) in services {
@@ -451,7 +455,7 @@ pub(super) fn with_renewed_references<'r>(
 ) -> Cow<'r, Recording> {
     for index in 0..recording.writes.len() {
         let write = &recording.writes[index];
-        if !recording.is_rollback || !matches!(write.target, WriteTarget::New(_)) {
+        if !recording.purpose.is_rollback() || !matches!(write.target, WriteTarget::New(_)) {
             continue;
         }
         let mut body = write.body.clone();

@@ -28,13 +28,13 @@ impl StackPlan {
         drift: Option<&Drift>,
         store: &Store,
     ) {
-        if !self.is_standalone {
+        if !self.purpose.is_standalone() {
             let objects = self.changes.iter().flat_map(StackChange::object_names);
             let objects = objects.chain(self.excluded.iter().map(String::as_str));
             self.scope = Some(StackScope::new(&self.stack, objects, store));
         }
         self.rows = self.service_rows(names, drift);
-        if self.is_standalone {
+        if self.purpose.is_standalone() {
             self.scope = StackScope::of_rows(&self.rows, store);
         }
 
@@ -50,7 +50,7 @@ impl StackPlan {
 
     /// Counts the services by their action. Other objects count only if no service changes.
     fn verdict_counts(&self) -> String {
-        if self.is_standalone && !self.rows.is_empty() {
+        if self.purpose.is_standalone() && !self.rows.is_empty() {
             return format!("{} to update.", pluralize(self.rows.len(), "service", "services"));
         }
         let is_counted =
@@ -102,7 +102,7 @@ impl StackPlan {
         drift: Option<&Drift>,
     ) -> Vec<RowChange> {
         let content = self.changes.iter().find(|change| change.kind != StackObject::Service);
-        if self.is_one_at_a_time
+        if self.purpose.is_one_at_a_time()
             && let Some(rotated) = content
         {
             return vec![RowChange::other(format!("new {} version", rotated.kind.as_str()))];

@@ -6,7 +6,7 @@
 use serde_json::Value;
 use skep_cluster::{Mode, Service, Store, history::IdleState};
 
-use super::Recording;
+use super::{Purpose, Recording};
 use crate::plan::object::document::{replicas, set_field};
 
 const REPLICAS: [&str; 3] = ["Mode", "Replicated", "Replicas"];
@@ -72,7 +72,7 @@ pub(super) fn leave_runs_alone(
 
     let kept = with_scheduled_replicas_of(before, after);
     let keeps_tasks = before["TaskTemplate"] == after["TaskTemplate"];
-    let is_from_files = !recording.is_rollback && !recording.is_standalone;
+    let is_from_files = recording.purpose == Purpose::Deploy;
     if kept == *before || keeps_tasks && has_run_in_progress(service, store) {
         *after = kept;
     } else if !is_from_files && after["Labels"]["swarm.cronjob.enable"] == "true" {

@@ -4,7 +4,9 @@ use serde_json::{Value, json};
 use skep_base::text::pluralize;
 use skep_cluster::{Service, Store, spec::same_spec};
 
-use super::{RecordedWrite, Recording, StackChange, WriteTarget, scheduled::leave_runs_alone};
+use super::{
+    Purpose, RecordedWrite, Recording, StackChange, WriteTarget, scheduled::leave_runs_alone,
+};
 use crate::plan::{
     review::outline::new_service,
     risk::{Warning, WarningId, short_digest},
@@ -68,7 +70,7 @@ pub(super) fn plan_service(
     let mut submitted = write.body.clone();
     resolve_network_ids(&mut submitted, recording);
     let digest_warning = keep_digest(&mut submitted, &before, recording);
-    if !recording.is_rollback {
+    if !recording.purpose.is_rollback() {
         keep_platforms(&mut submitted, &before);
     }
     let document = Document { version, ..Document::from_service(existing).ok()? };
@@ -137,18 +139,20 @@ pub(super) fn plan_service(
         change.uptime = change.uptime.max(replaced);
         return Some(change);
     }
-    let change_kind = if recording.restores_policies {
+    let restores_policies = recording.purpose == Purpose::RestorePolicies;
+    let change_kind = if restores_policies {
         Change::PromoteCanary(Box::default())
     } else {
         Change::Deploy(None)
     };
     let mut prediction = change_kind.predict(&document, &change.after, store);
-    if let Some(service) = store.service(&id.as_str().into()).filter(|_| recording.is_rollback) {
+    if let Some(service) =
+        store.service(&id.as_str().into()).filter(|_| recording.purpose.is_rollback())
+    {
         prediction.absorb(predict_moved_tag(&change.before, &change.after, service, store));
     }
     change.task_summary = std::mem::take(&mut prediction.summary);
-    let pending_restarts =
-        store.service(&id.as_str().into()).filter(|_| recording.restores_policies);
+    let pending_restarts = store.service(&id.as_str().into()).filter(|_| restores_policies);
     let pending_restarts =
         pending_restarts.and_then(|service| count_outdated_in_unfinished_update(service, store));
     let restarts = pending_restarts.unwrap_or(prediction.restarts);

@@ -10,7 +10,7 @@ use skep_cluster::{
     Timestamp,
 };
 
-use super::{KnownObjects, RecordedWrite, Recording, StackChange, WriteTarget};
+use super::{KnownObjects, Purpose, RecordedWrite, Recording, StackChange, WriteTarget};
 use crate::{
     plan::{
         object::id_of,
@@ -122,8 +122,7 @@ impl SilenceRequest {
     pub fn record(&self, configs: &KnownObjects) -> Recording {
         let mut recording = Recording {
             stack: Self::NAME.to_owned(),
-            is_standalone: true,
-            silences: Some(self.clone()),
+            purpose: Purpose::Silence(Box::new(self.clone())),
             ..Recording::default()
         };
         let kind = StackObject::Config;

@@ -15,7 +15,7 @@ use skep_cluster::{
     spec::{CurrentSpec, same_spec},
 };
 
-use super::{StackChange, StackPlan, WriteTarget, secret_hashes::without_hashes};
+use super::{Purpose, StackChange, StackPlan, WriteTarget, secret_hashes::without_hashes};
 use crate::{
     plan::{
         change::{Change, Step},
@@ -91,13 +91,13 @@ impl StackPlan {
 
     /// Returns true if the plan deploys its services, rather than only restoring their policies.
     pub(crate) fn is_deploy(&self) -> bool {
-        self.is_deploy
+        matches!(self.purpose, Purpose::Deploy | Purpose::Undo(_) | Purpose::Rollback)
     }
 
     /// Returns true if the plan counts as a new deploy. Undoing a deploy does not, because it
     /// reinstates the previous deploy.
     pub(crate) fn is_new_deploy(&self) -> bool {
-        self.is_deploy && self.undone.is_none()
+        self.is_deploy() && self.undone.is_none()
     }
 
     /// Returns the specs of the services that the deploy leaves unchanged, marked as
@@ -185,7 +185,7 @@ impl StackPlan {
         write: Change,
         (before, after): (Value, Value),
     ) -> Step {
-        let (write, command) = if self.is_standalone {
+        let (write, command) = if self.is_standalone() {
             standalone_write(change, &target, version)
         } else {
             (write, self.command.clone())
