@@ -12,7 +12,7 @@ use skep_engine::connect::{
     configured_clusters, unopened_clusters,
 };
 use skep_session::{
-    Budget, ConfiguredClusters, Needs, TagSource,
+    Budget, ConfiguredClusters, LocalSources, Needs, TagSource,
     access::{OpenShells, ShellStarter},
     direct::DirectSession,
     missing_lists,
@@ -139,6 +139,13 @@ impl<'f> CommandContext<'f> {
     pub async fn open(&self, needs: Needs) -> Result<DirectSession> {
         let cluster = self.cluster()?;
         let mut session = DirectSession::open(cluster, needs).await?;
+        session.use_local_sources(LocalSources {
+            versions: self.history.versions.clone(),
+            timeline: cluster.timeline.clone(),
+            credentials: self.credentials(),
+            tag_source: self.tag_source(),
+            debug_image: cluster.nodes.config.debug_image.clone(),
+        });
         self.configured.remember(session.manager().endpoint(), &session.store().info().id).await;
         add_stays(session.store_mut(), cluster).await;
         hide_from_output(session.store().hidden_values());

@@ -6,7 +6,8 @@
 //!
 //! | Module | Subject |
 //! |---|---|
-//! | `protocol` | The commands that a front end sends, and the events that it receives |
+//! | `handle` | [`Session`], which has one method for each read |
+//! | `protocol` | Calls, subscriptions and writes, and the events that a front end receives |
 //! | `sessions`, `actor` | The actors. `actor/commands.rs` routes each command to its module. |
 //! | `connection` | The choice of a manager, failover, and the requests of one load |
 //! | `poller` | What is requested from the manager, how often, and within which budget |
@@ -35,6 +36,7 @@ mod connection;
 pub mod direct;
 mod evidence;
 pub mod forward;
+mod handle;
 pub mod https;
 pub mod job;
 pub mod lifecycle;
@@ -69,6 +71,7 @@ pub use connection::{
 pub use evidence::{
     Collected, Collector, investigate::add_route_evidence, own_requests::OwnRequests,
 };
+pub use handle::{ImageListing, LocalSources, RawKind, Session, StorageEvent};
 pub use logs::{
     access::LogAccess,
     command::{LogEvent, LogLine, LogQuery, LogSelection, ReadLogsError, read_logs},
@@ -86,14 +89,11 @@ pub use poller::{
     usage::{RequestStats, Usage},
 };
 pub use protocol::{
-    Command, ConnectionStatus, Event, FollowedLog, Generation, LogSourceId, ManagerStatus, RawKind,
-    Reachability, SessionEvent, StorageEvent, StorageRequest, Token,
+    Call, Command, ConnectionStatus, Delivery, Event, FollowedLog, Generation, LogSourceId,
+    ManagerStatus, Reachability, Reply, Responder, SessionEvent, Token,
 };
 pub use reach::Tracer;
-pub use registry::{
-    read_image_facts, read_login, resolve_image,
-    tags::{TagSource, list_tags},
-};
+pub use registry::tags::{TagSource, list_tags};
 pub use sampler::SampleSources;
 pub use sessions::Sessions;
 pub use stacks::{

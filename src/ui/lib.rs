@@ -28,8 +28,9 @@
 //! they can be borrowed separately. A `Workspace` borrows all three and handles one input. It
 //! passes a key to the top popup, or else turns the key into an action for the current screen.
 //!
-//! A screen or a popup sends a `Token` with each command, and accepts only the event that carries
-//! it. A late response to a closed popup is thus ignored.
+//! A screen or a popup reads with `Cluster::call`, stores the `Reply`, and takes the result in its
+//! `receive` method. An operation passes the reply to `Operator::wait`, together with its next step.
+//! In both cases, closing the screen or the popup cancels the call.
 //!
 //! A screen names a color by its `Slot`, such as `Critical`, and the theme gives it a value.
 //!

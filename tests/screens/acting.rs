@@ -2,7 +2,7 @@
 
 use skep::{
     engine::{LogFrame, Output},
-    session::{Command, Event, FollowedLog, Token},
+    session::{Command, Event, FollowedLog, Session, Token},
     ui::{Effect, KeyOverride, Keymap, actions::KeyContext},
 };
 
@@ -16,10 +16,7 @@ use crate::{
 fn rolled_back_by(driver: &mut Driver, keys: &str) -> Option<String> {
     driver.effects.clear();
     driver.keys(keys);
-    driver.effects.iter().find_map(|effect| match effect {
-        Effect::Session(_, Command::Versions(_, id)) => Some(id.as_str().replace("id-of-", "")),
-        _ => None,
-    })
+    driver.calls(Session::versions).first().map(|(_, id)| id.as_str().replace("id-of-", ""))
 }
 
 pub fn followed(driver: &Driver) -> (Token, Vec<FollowedLog>) {
@@ -40,10 +37,7 @@ fn rollback_scale_and_shell_work_in_logs_and_on_pages() {
         };
         assert_eq!(rolled_back_by(&mut open(""), "r").as_deref(), Some("shop_db"), "{pane}");
         assert!(open("s3<enter>").documents_request().is_some(), "{pane}");
-        assert!(
-            open("!").effects.iter().any(|effect| matches!(effect, Effect::Shell(..))),
-            "{pane}"
-        );
+        assert!(open("!").last_argument(Session::shell).is_some(), "{pane}");
     }
 }
 

@@ -5,7 +5,7 @@ use skep::{
     cluster::{ContainerId, NodeId, TaskState},
     engine::decode_containers,
     session::{
-        Command, Event, FollowedLog, LogFrame, LogSourceId, Output, Token,
+        Command, Event, FollowedLog, LogFrame, LogSourceId, Output, Session, Token,
         access::{NodeAccess, NodeAccessError, NodeAccessStatus},
     },
     ui::Effect,
@@ -301,24 +301,14 @@ fn document() -> Value {
     })
 }
 
-/// Returns the most recent request to inspect a container.
-fn inspect_request(driver: &Driver) -> Option<(Token, NodeId, ContainerId)> {
-    driver.effects.iter().rev().find_map(|effect| match effect {
-        Effect::Session(_, Command::ContainerDocument(token, node, id)) => {
-            Some((*token, node.clone(), id.clone()))
-        }
-        _ => None,
-    })
-}
-
 #[test]
 fn container_page_shows_details_and_masks_secrets() {
     let c = swarm();
     let mut driver = open(&c);
     driver.keys("/exporter<enter><enter>");
-    let (token, node, id) = inspect_request(&driver).expect("the container should be inspected");
+    let (node, id) = driver.last_argument(Session::container_document).unwrap().clone();
     assert_eq!((node, id.as_str()), (c.nodes[1].id.clone(), "d2d2"));
-    driver.send(Event::Raw(token, Ok(Box::new(document()))));
+    driver.answer(Session::container_document, Ok(Box::new(document())));
     insta::assert_snapshot!("container_page", driver.screen(100, 50));
     let screen = driver.screen(100, 60);
     assert!(!screen.contains("hunter2") && !screen.contains("t0k3n"), "{screen}");
@@ -329,9 +319,8 @@ fn container_page_shows_details_and_masks_secrets() {
     // The page refreshes, and reports when the engine no longer lists the container.
     driver.effects.clear();
     driver.advance_secs(3);
-    let (token, ..) = inspect_request(&driver).expect("the container should be inspected again");
     send_containers(&mut driver, &c.nodes[1].id, &[]);
-    driver.send(Event::Raw(token, Err("no such container".into())));
+    driver.answer(Session::container_document, Err("no such container".into()));
     let screen = driver.screen(100, 60);
     assert!(screen.contains("removed") && screen.contains("no such container"), "{screen}");
 }
@@ -341,8 +330,7 @@ fn raw_view_masks_secrets_and_copy_uses_the_container_name() {
     let c = swarm();
     let mut driver = open(&c);
     driver.keys("/exporter<enter>y");
-    let (token, ..) = inspect_request(&driver).expect("the container should be inspected");
-    driver.send(Event::Raw(token, Ok(Box::new(document()))));
+    driver.answer(Session::container_document, Ok(Box::new(document())));
     let screen = driver.screen(100, 90);
     assert!(screen.contains("Env:") && !screen.contains("hunter2"), "{screen}");
     assert!(!screen.contains("t0k3n"), "{screen}");
@@ -527,7 +515,7 @@ fn shell_is_offered_only_for_the_container_of_a_running_task() {
         driver.keys(&format!("/{filter}<enter>{keys}"));
         let screen = driver.screen(120, 40);
         assert_eq!(
-            driver.effects.iter().any(|effect| matches!(effect, Effect::Shell(..))),
+            driver.last_argument(Session::shell).is_some(),
             is_offered,
             "{filter} {keys}: {screen}"
         );

@@ -2,10 +2,7 @@
 
 use base64::Engine as _;
 use serde_json::json;
-use skep::{
-    session::{Command, Event},
-    ui::Effect,
-};
+use skep::session::Session;
 
 use crate::{
     driver::Driver,
@@ -97,15 +94,11 @@ fn preview_lists_the_tasks_of_a_node_and_the_users_of_an_object() {
 fn preview_of_a_config_is_read_once_and_masked() {
     let mut driver = open(&calm().config("redis_conf"), ":configs<enter>");
     driver.advance_secs(5);
-    let tokens = Vec::from_iter(driver.effects.iter().filter_map(|effect| match effect {
-        Effect::Session(_, Command::Raw(token, ..)) => Some(*token),
-        _ => None,
-    }));
-    assert_eq!(tokens.len(), 1);
+    assert_eq!(driver.calls(Session::raw_document).len(), 1);
 
     let content = "maxmemory 2gb\nrequirepass hunter2\n\u{1b}[2J";
     let data = base64::engine::general_purpose::STANDARD.encode(content);
-    driver.send(Event::Raw(tokens[0], Ok(Box::new(json!({ "Spec": { "Data": data } })))));
+    driver.answer(Session::raw_document, Ok(Box::new(json!({ "Spec": { "Data": data } }))));
     let screen = screen(&driver);
     assert!(screen.contains("maxmemory 2gb"), "{screen}");
     assert!(!screen.contains("hunter2") && !screen.contains('\u{1b}'), "{screen}");

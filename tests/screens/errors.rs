@@ -6,8 +6,8 @@ use skep::{
     cluster::{
         Delta, UpdateState, evidence::Reading, sites::RequestError, wiring::ContainerWiring,
     },
-    session::{Command, Event, Outcome, Token},
-    triage::facts::errors::{ErrorQuery, TaskLog},
+    session::{Command, Event, Outcome, Responder, Session},
+    triage::facts::errors::{ErrorQuery, ServiceErrors, TaskLog},
     ui::Effect,
 };
 
@@ -35,21 +35,20 @@ fn take_commands(driver: &mut Driver) -> Vec<Command> {
     driver.effects.drain(..).filter_map(command).collect()
 }
 
-fn take_queries(driver: &mut Driver) -> Vec<(Token, ErrorQuery)> {
+fn take_queries(driver: &mut Driver) -> Vec<(Responder<ServiceErrors>, ErrorQuery)> {
     let mut all = Vec::new();
-    for command in take_commands(driver) {
-        if let Command::ReadErrors(token, queries, _) = command {
-            all.extend(queries.into_iter().map(|query| (token, query)));
-        }
+    for (call, (queries, _)) in driver.streams(Session::errors) {
+        all.extend(queries.iter().map(|query| (call.clone(), query.clone())));
     }
+    driver.effects.clear();
     all
 }
 
 /// Answers the pending queries, and returns their number.
 fn respond(driver: &mut Driver, logs: impl Fn(&TaskLog) -> Option<Log>) -> usize {
     let queries = take_queries(driver);
-    for (token, query) in &queries {
-        driver.send(Event::Errors(*token, answer(query, &logs).into()));
+    for (call, query) in &queries {
+        driver.send(call.reply(answer(query, &logs)));
     }
     queries.len()
 }
@@ -95,10 +94,8 @@ fn key_in_a_log_searches_its_service_and_since_changes_the_period() {
     let [(first, query)] = &take_queries(&mut driver)[..] else { panic!("expected one query") };
     assert_eq!((query.service.as_str(), &query.period), ("id-of-shop_api", &(ago(900)..=NOW)));
     driver.keys(":since 2h<enter>");
-    let commands = take_commands(&mut driver);
-    assert!(commands.iter().any(|c| matches!(c, Command::StopReadingErrors(t) if t == first)));
-    let is_longer = |queries: &[ErrorQuery]| queries[0].period == (ago(7_200)..=NOW);
-    assert!(commands.iter().any(|c| matches!(c, Command::ReadErrors(_, q, _) if is_longer(q))));
+    assert!(first.is_canceled());
+    assert!(take_queries(&mut driver).iter().any(|(_, query)| query.period == (ago(7_200)..=NOW)));
 }
 
 fn document(image: &str, version: u64) -> Document {

@@ -8,9 +8,7 @@ use skep::{
     cluster::{Availability, Since, grant::ClusterNo},
     commands::{ClusterSnapshot, check, snapshot_text},
     engine::{ServiceReader, TaskReader, decode_nodes},
-    session::Command,
     triage::Thresholds,
-    ui::Effect,
 };
 
 use crate::{
@@ -160,10 +158,7 @@ fn render_views(cluster: &Cluster, services: &[Value]) {
         driver.screen(160, 50);
     }
     driver.keys("2gf");
-    let requested = driver.effects.iter().rev().find_map(|effect| match effect {
-        Effect::Session(_, Command::Documents(_, targets)) => Some(targets.clone()),
-        _ => None,
-    });
+    let requested = driver.documents_request();
     assert!(requested.is_some() || cluster.services.iter().any(|service| service.is_unreadable));
     let documents = services.iter().filter_map(|service| Document::from_service(service).ok());
     let found: Vec<Document> = documents

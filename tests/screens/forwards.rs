@@ -3,7 +3,7 @@
 use skep::{
     action::plan::{ForwardPlan, PortMapping},
     session::{
-        Command, Event, Token,
+        Command, Event, Session, Token,
         forward::{ForwardError, ForwardEvent, ForwardTraffic},
     },
     ui::Effect,
@@ -32,11 +32,7 @@ fn started(driver: &Driver) -> Option<(Token, ForwardPlan)> {
 fn forward_is_offered_started_listed_and_stopped() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2/shop_api<enter>F");
-    let request = commands(&driver).find_map(|command| match command {
-        Command::ExposedPorts(token, ..) => Some(*token),
-        _ => None,
-    });
-    driver.send(Event::ExposedPorts(request.unwrap(), vec![80, 9090]));
+    driver.answer(Session::exposed_ports, Some(vec![80, 9090]));
     insta::assert_snapshot!("forward_prompt", driver.screen(80, 24));
     driver.keys("<tab><enter>");
     let (token, plan) = started(&driver).unwrap();

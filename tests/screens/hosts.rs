@@ -11,7 +11,7 @@ use skep::{
     },
     commands::{shell_grant, write_grant},
     session::{
-        Command, Event, StorageEvent, StorageRequest, Token,
+        Command, Event, Responder, Session, StorageEvent,
         access::{NodeAccess, NodeAccessStatus},
     },
     ui::{Effect, OpenCluster},
@@ -64,21 +64,10 @@ fn commands(driver: &Driver) -> impl DoubleEndedIterator<Item = &Command> {
     })
 }
 
-/// Returns the tokens of the requests that have measured a whole disk.
-fn measurements(driver: &Driver) -> Vec<Token> {
-    let tokens = commands(driver).filter_map(|command| match command {
-        Command::Storage(token, StorageRequest::Images { disk: Some(DiskScope::Full), .. }) => {
-            Some(*token)
-        }
-        _ => None,
-    });
-    tokens.collect()
-}
-
-fn is_canceled(driver: &Driver, token: Token) -> bool {
-    commands(driver).any(
-        |command| matches!(command, Command::Storage(own, StorageRequest::Cancel) if *own == token),
-    )
+/// Returns the responders of the requests that have measured a whole disk.
+fn measurements(driver: &Driver) -> Vec<Responder<StorageEvent>> {
+    let calls = driver.streams(Session::images).into_iter();
+    calls.filter(|(_, listing)| listing.disk == Some(DiskScope::Full)).map(|call| call.0).collect()
 }
 
 #[test]
@@ -142,7 +131,7 @@ fn tasks_tab_attributes_the_rest_of_the_host_only_if_all_containers_are_known() 
     let respond = |driver: &mut Driver, cpu: Option<f64>| {
         let usage =
             Sample::default().with(Metric::Cpu, cpu).with(Metric::Memory, 512.0 * 1_048_576.0);
-        driver.send(Event::OtherContainers(node("n2"), Some(vec![("stray".into(), usage)])));
+        driver.answer(Session::sample_other_containers, Some(vec![("stray".into(), usage)]));
     };
     respond(&mut driver, None);
     line_with(&driver, &["Outside Docker", "?", "1.5G"]);
@@ -161,14 +150,14 @@ fn disk_tab_measures_when_it_opens_and_stops_on_escape_or_when_it_closes() {
     driver.advance_secs(1);
     driver.keys("<esc>");
     driver.advance_secs(1);
-    let [first] = measurements(&driver)[..] else { panic!("{:?}", measurements(&driver)) };
-    assert!(is_canceled(&driver, first));
+    let [first] = &measurements(&driver)[..] else { panic!("{:?}", measurements(&driver)) };
+    assert!(first.is_canceled());
 
     driver.keys("S");
-    let second = measurements(&driver)[1];
-    assert!(!is_canceled(&driver, second));
+    let second = measurements(&driver).remove(1);
+    assert!(!second.is_canceled());
     driver.keys("2");
-    assert!(is_canceled(&driver, second));
+    assert!(second.is_canceled());
 }
 
 #[test]
@@ -204,13 +193,13 @@ fn disk_tab_lists_the_largest_items_and_leads_to_the_rotation_of_a_log() {
             needs_rotation: true,
         }]),
     };
-    let token = measurements(&driver)[0];
+    let call = measurements(&driver).remove(0);
     for event in [
         StorageEvent::Volumes(node("n2"), Ok(vec![volume("small"), volume("large")])),
         StorageEvent::Containers(node("n2"), Ok(Vec::new())),
         StorageEvent::DiskUsage(node("n2"), DiskScope::Full, Ok(usage)),
     ] {
-        driver.send(Event::Storage(token, Box::new(event)));
+        driver.send(call.reply(event));
     }
     line_with(&driver, &["Volumes", "30 GiB", "2 unused"]);
     line_with(&driver, &["Logs", "5 GiB", "web"]);
@@ -236,7 +225,7 @@ fn shell_on_a_node_is_confirmed_in_production_and_disabled_in_read_only_mode() {
         let mut driver = Driver::with_clusters(vec![open]).loaded_with(&cluster().manager("m1"));
         let shells = ["3!", "m1<enter>"].map(|keys| {
             driver.keys(keys);
-            driver.effects.iter().filter(|effect| matches!(effect, Effect::HostShell(..))).count()
+            driver.calls(Session::host_shell).len()
         });
         assert_eq!(shells, expected, "read-only: {read_only}, production: {production}");
     }

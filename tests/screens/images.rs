@@ -9,13 +9,13 @@ use skep::{
             StoredContainer, StoredImage, StoredVolume,
         },
     },
-    session::{Command, Event, StorageEvent, StorageRequest, Token},
+    session::{Command, Responder, Session, StorageEvent},
     ui::Effect,
 };
 
 use crate::{
     cluster_fixture::{ago, cluster},
-    driver::Driver,
+    driver::{Driver, stream_of},
 };
 
 fn driver(read_only: bool) -> Driver {
@@ -37,20 +37,28 @@ fn image(tag: &str) -> StoredImage {
     }
 }
 
-fn requests(driver: &Driver) -> Vec<(Token, &StorageRequest)> {
-    let requests = driver.effects.iter().filter_map(|effect| match effect {
-        Effect::Session(_, Command::Storage(token, request)) => Some((*token, request)),
-        _ => None,
+/// Returns the responder of each read of images, volumes or disk usage.
+fn requests(driver: &Driver) -> Vec<Responder<StorageEvent>> {
+    let requests = driver.effects.iter().filter_map(|effect| {
+        let images = stream_of(effect, Session::images).map(|(call, _)| call);
+        let usage = stream_of(effect, Session::disk_usage).map(|(call, _)| call);
+        let volumes = stream_of(effect, Session::volumes)
+            .or_else(|| stream_of(effect, Session::volumes_and_containers));
+        images.or(usage).or(volumes.map(|(call, _)| call))
     });
     requests.collect()
 }
 
+/// Returns the nodes of the latest request for images.
+fn listed_nodes(driver: &Driver) -> &[NodeId] {
+    &driver.streams(Session::images).pop().expect("images should have been requested").1.nodes
+}
+
 /// Sends `events` in response to the latest request, and then finishes it.
 fn respond(driver: &mut Driver, events: Vec<StorageEvent>) {
-    let token = requests(driver).last().expect("a request should have been sent").0;
-    for event in events.into_iter().chain([StorageEvent::Finished]) {
-        driver.send(Event::Storage(token, Box::new(event)));
-    }
+    let call = requests(driver).pop().expect("a request should have been sent");
+    events.into_iter().for_each(|event| driver.send(call.reply(event)));
+    driver.send(call.end());
 }
 
 /// Responds with one needed and one unused image on m1, and an error for n2.
@@ -79,11 +87,17 @@ fn respond_with_volumes(driver: &mut Driver, hosts: &[&str], size: Option<u64>) 
     driver.advance_secs(1);
 }
 
-fn applied(driver: &Driver) -> Option<CleanupPlan> {
-    requests(driver).into_iter().find_map(|(_, request)| match request {
-        StorageRequest::Apply(approved) => Some(approved.plan().clone()),
+fn cleanup(driver: &Driver) -> Option<(CleanupPlan, Responder<RemovalReport>)> {
+    driver.effects.iter().find_map(|effect| match effect {
+        Effect::Session(_, Command::CleanUp(approved, responder)) => {
+            Some((approved.plan().clone(), responder.clone()))
+        }
         _ => None,
     })
+}
+
+fn applied(driver: &Driver) -> Option<CleanupPlan> {
+    cleanup(driver).map(|(plan, _)| plan)
 }
 
 #[track_caller]
@@ -122,11 +136,8 @@ fn nodes_are_read_only_while_on_screen_and_failed_nodes_less_often() {
     respond_with_images(&mut driver);
     assert_eq!(requests(&driver).len(), 1);
     wait_a_minute(&mut driver);
-    let sent = requests(&driver);
-    assert!(
-        matches!(sent.as_slice(), [(_, StorageRequest::Images { nodes, .. })] if *nodes == [node("m1")]),
-        "{sent:?}"
-    );
+    assert_eq!(requests(&driver).len(), 1);
+    assert_eq!(listed_nodes(&driver), [node("m1")]);
     driver.keys("2");
     wait_a_minute(&mut driver);
     assert!(requests(&driver).is_empty());
@@ -152,7 +163,9 @@ fn prune_shows_its_plan_and_then_its_progress() {
     assert_eq!(requests(&driver).len(), sent);
     let outcome = RemovalOutcome::Conflict("has two names".into());
     let report = RemovalReport { index: 0, outcome, audit_error: None };
-    respond(&mut driver, vec![StorageEvent::Removal(report)]);
+    let (_, responder) = cleanup(&driver).unwrap();
+    driver.send(responder.reply(report));
+    driver.send(responder.end());
     assert_line(&driver, 80, &["▰ 1/1"]);
     assert_line(&driver, 80, &["shop/api:1.2", "has two names"]);
 }
@@ -197,11 +210,7 @@ fn prune_plan_has_the_options_of_the_command() {
 fn prune_on_the_nodes_screen_covers_only_the_selected_node() {
     let mut driver = driver(false);
     driver.keys("3/n2<enter>K");
-    let sent = requests(&driver);
-    assert!(
-        matches!(sent.last(), Some((_, StorageRequest::Images { nodes, .. })) if *nodes == [node("n2")]),
-        "{sent:?}"
-    );
+    assert_eq!(listed_nodes(&driver), [node("n2")]);
 }
 
 #[test]
@@ -219,8 +228,7 @@ fn canceled_and_read_only_prunes_open_no_plan() {
 fn volumes_screen_lists_unmounted_volumes_and_measures_on_demand() {
     let mut driver = driver(true);
     let measures = |driver: &Driver| {
-        let sent = requests(driver);
-        sent.iter().any(|(_, r)| matches!(r, StorageRequest::Volumes { with_sizes: true, .. }))
+        driver.streams(Session::volumes).iter().any(|(_, (_, with_sizes))| *with_sizes)
     };
     driver.keys(":volumes<enter>");
     respond_with_volumes(&mut driver, &["m1"], None);

@@ -231,9 +231,7 @@ fn log_view_uses_pager_keys() {
     for key in keys.into_iter().chain(["D", "Delete", "+", "-"]) {
         let mut driver = driver_after(log, false);
         press(&mut driver, key);
-        let requests_documents =
-            |e: &Effect| matches!(e, Effect::Session(_, Command::Documents(..)));
-        assert!(!driver.effects.iter().any(requests_documents), "{key}");
+        assert!(driver.documents_request().is_none(), "{key}");
         let screen = driver.screen(160, 50);
         assert!(!["replicas:", "image:", "labels:"].iter().any(|p| screen.contains(p)), "{screen}");
     }

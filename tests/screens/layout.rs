@@ -94,11 +94,8 @@ fn only_rollback_and_scale_start_a_write_in_the_log_view() {
         driver.press(KeyEvent::new(code, modifiers));
         driver.advance_secs(1);
         driver.keys("y");
-        let writes = |e: &Effect| {
-            let requests_documents = matches!(e, Effect::Session(_, Command::Documents(..)));
-            requests_documents || is_write(e)
-        };
-        assert!(!driver.effects.iter().any(writes), "{code:?} {modifiers:?}");
+        let has_acted = driver.documents_request().is_some() || driver.effects.iter().any(is_write);
+        assert!(!has_acted, "{code:?} {modifiers:?}");
         let screen = driver.screen(120, 40);
         assert!(!screen.contains("Plan:") && !screen.contains("replicas:"), "{code:?}\n{screen}");
     }

@@ -2,7 +2,7 @@
 
 use skep::{
     cluster::{Delta, TaskState},
-    ui::Effect,
+    session::Session,
 };
 
 use crate::{
@@ -24,7 +24,7 @@ fn before_tasks(cluster: &Cluster, service: &str) -> (Driver, Vec<Delta>) {
 }
 
 fn shell_count(driver: &Driver) -> usize {
-    driver.effects.iter().filter(|effect| matches!(effect, Effect::Shell(..))).count()
+    driver.calls(Session::shell).len()
 }
 
 #[test]

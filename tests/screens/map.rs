@@ -1,7 +1,7 @@
 //! The cluster map, as a view and as a page of the wall.
 
 use crossterm::event::KeyCode;
-use skep::{action::plan::Target, cluster::TaskState, session::Command, ui::Effect};
+use skep::{action::plan::Target, cluster::TaskState};
 
 use crate::{
     cluster_fixture::{Cluster, cluster, shop},
@@ -100,11 +100,7 @@ fn actions_apply_to_the_selected_task_or_to_its_node() {
         let mut driver = Driver::new(&c, false);
         driver.keys("M<tab><tab><tab>");
         driver.keys(key);
-        let targets = driver.effects.iter().rev().find_map(|effect| match effect {
-            Effect::Session(_, Command::Documents(_, targets)) => Some(targets.clone()),
-            _ => None,
-        });
-        assert_eq!(targets, Some(vec![expected]));
+        assert_eq!(driver.documents_request(), Some(vec![expected]));
     }
 }
 

@@ -1,25 +1,15 @@
 //! The network check and the confirmation of a probe.
 
-use skep::{
-    session::{Command, Event, Token},
-    triage::checks::network_check::Survey,
-    ui::Effect,
-};
+use skep::{session::Session, triage::checks::network_check::Survey};
 
 use crate::{
     driver::Driver,
     overlay_fixture::{HOSTS, back, node, overlay_cluster, view},
 };
 
-/// Returns the token of each request, and whether it includes probes.
-fn requests(driver: &Driver) -> Vec<(Token, bool)> {
-    let requests = driver.effects.iter().filter_map(|effect| match effect {
-        Effect::Session(_, Command::CheckNetwork(token, _, probes)) => {
-            Some((*token, probes.is_some()))
-        }
-        _ => None,
-    });
-    requests.collect()
+/// Returns for each request whether it includes probes.
+fn requests(driver: &Driver) -> Vec<bool> {
+    driver.calls(Session::check_network).iter().map(|(_, (_, probes))| probes.is_some()).collect()
 }
 
 /// Checks a network from which n3 is cut off.
@@ -27,13 +17,13 @@ fn checked(read_only: bool) -> Driver {
     let c = overlay_cluster();
     let mut driver = Driver::new(&c, read_only);
     driver.keys(":networks<enter>v");
-    let [(token, false)] = requests(&driver)[..] else { panic!("{:?}", requests(&driver)) };
+    assert_eq!(requests(&driver), [false]);
     let views = [view(&c, &[1, 2]), view(&c, &[1, 2]), view(&c, &[3])];
     let views = HOSTS.iter().zip(views).map(|(host, view)| (node(host), Ok(vec![(back(), view)])));
     let store = c.store();
     let survey = Survey::new(&store, &[back()], views.collect());
     let report = survey.report(&survey.discrepancies(), None);
-    driver.send(Event::NetworkChecked(token, Ok(Box::new(report))));
+    driver.answer(Session::check_network, Ok(Box::new(report)));
     driver
 }
 
@@ -46,7 +36,7 @@ fn probe_starts_only_after_its_plan_is_confirmed() {
     driver.keys("<esc>y");
     assert_eq!(requests(&driver).len(), 1);
     driver.keys("py");
-    assert!(matches!(requests(&driver)[..], [_, (_, true)]));
+    assert!(matches!(requests(&driver)[..], [_, true]));
 }
 
 #[test]

@@ -4,8 +4,8 @@ use skep::{
     action::plan::ImageFacts,
     cluster::{Manifest, TagError, TagList, grant::ClusterNo},
     commands::write_grant,
-    session::{Command, Event, Token},
-    ui::{Effect, OpenCluster, StartupOptions},
+    session::{Responder, Session},
+    ui::{OpenCluster, StartupOptions},
 };
 
 use crate::{cluster_fixture::cluster, driver::Driver};
@@ -24,25 +24,20 @@ fn open_list(images: &[&str], is_read_only: bool) -> Driver {
     let mut driver = Driver::with_options(options, vec![open]).loaded_with(&c);
 
     driver.keys("2U");
-    let request = driver.effects.iter().find_map(|effect| match effect {
-        Effect::Session(_, Command::CheckTags(token, query)) => Some((*token, query.clone())),
-        _ => None,
-    });
-    let (token, query) = request.unwrap();
+    let query = driver.last_argument(Session::image_facts).unwrap().clone();
     let manifest = Manifest { digest: "sha256:0123".into(), platforms: Vec::new() };
     let manifests = query.tags.into_iter().map(|tag| (tag, Ok(manifest.clone()))).collect();
     let facts = ImageFacts { manifests, ..ImageFacts::default() };
-    driver.send(Event::TagsChecked(token, Ok(Box::new(facts))));
+    driver.answer(Session::image_facts, Ok(Box::new(facts)));
     driver
 }
 
 /// Takes the requests for tags that were sent since the last call.
-fn listings(driver: &mut Driver) -> Vec<(Token, String)> {
-    let listing = |effect| match effect {
-        Effect::Session(_, Command::ListTags(token, repository)) => Some((token, repository)),
-        _ => None,
-    };
-    driver.effects.drain(..).filter_map(listing).collect()
+fn listings(driver: &mut Driver) -> Vec<(Responder<Result<TagList, TagError>>, String)> {
+    let calls = driver.calls(Session::list_tags).into_iter();
+    let listings = calls.map(|(call, repository)| (call, repository.clone())).collect();
+    driver.effects.clear();
+    listings
 }
 
 fn tags(text: &str) -> Result<TagList, TagError> {
@@ -53,9 +48,11 @@ fn tags(text: &str) -> Result<TagList, TagError> {
 fn each_repository_is_listed_once_and_enter_opens_the_prompt() {
     let images = ["cache:7.2.4", "docker.io/library/cache:8.0.1", "hub.test/api:1.8", "web:latest"];
     let mut driver = open_list(&images, false);
-    let [(cache, _), (api, _)] = listings(&mut driver)[..] else { panic!("expected two requests") };
-    driver.send(Event::TagsListed(cache, tags("7.2.4 7.2.16 7.4.11 8.0.1")));
-    driver.send(Event::TagsListed(api, Err(TagError::LoginRequired)));
+    let [(cache, _), (api, _)] = &listings(&mut driver)[..] else {
+        panic!("expected two requests")
+    };
+    driver.send(cache.reply(tags("7.2.4 7.2.16 7.4.11 8.0.1")));
+    driver.send(api.reply(Err(TagError::LoginRequired)));
     insta::assert_snapshot!(driver.screen(80, 24));
 
     driver.keys("<enter>");
@@ -70,18 +67,18 @@ fn rate_limit_stops_the_requests_to_its_registry_only() {
     let first = listings(&mut driver);
     assert_eq!(first.len(), 4);
 
-    driver.send(Event::TagsListed(first[0].0, Err(TagError::RateLimited)));
+    driver.send(first[0].0.reply(Err(TagError::RateLimited)));
     let next = Vec::from_iter(listings(&mut driver).into_iter().map(|(_, name)| name));
     assert_eq!(next, ["b.test/app"]);
 }
 
 #[test]
 fn nothing_is_listed_in_read_only_mode_or_after_the_list_is_closed() {
-    assert_eq!(listings(&mut open_list(&["a:1.0"], true)), []);
+    assert!(listings(&mut open_list(&["a:1.0"], true)).is_empty());
 
     let mut driver = open_list(&["a:1", "b:1", "c:1", "d:1", "e:1"], false);
     let first = listings(&mut driver);
     driver.keys("<esc>");
-    driver.send(Event::TagsListed(first[0].0, tags("1 2")));
-    assert_eq!(listings(&mut driver), []);
+    driver.send(first[0].0.reply(tags("1 2")));
+    assert!(listings(&mut driver).is_empty());
 }

@@ -9,7 +9,7 @@ use skep::{
         hosts::{Disk, DiskScope, DiskUsage, Machine},
     },
     session::{
-        Command, Event, StorageEvent, StorageRequest,
+        Command, Event, Session, StorageEvent,
         access::{NodeAccess, NodeAccessStatus},
     },
     ui::{Effect, OpenCluster},
@@ -91,12 +91,7 @@ fn only_nodes_being_viewed_are_connected() {
 fn volumes_are_read_on_all_nodes_without_configuration() {
     let mut driver = Driver::new(&nodes(), true);
     driver.keys(":volumes<enter>");
-    let read = driver.effects.iter().find_map(|effect| match effect {
-        Effect::Session(_, Command::Storage(_, StorageRequest::Volumes { nodes, .. })) => {
-            Some(nodes.len())
-        }
-        _ => None,
-    });
+    let read = driver.streams(Session::volumes).first().map(|(_, (nodes, _))| nodes.len());
     assert_eq!(read, Some(3));
 }
 
@@ -157,17 +152,12 @@ fn node_page_measures_the_disk_on_request() {
     let c = nodes();
     let mut driver = Driver::new(&c, true);
     let request = |driver: &Driver| {
-        driver.effects.iter().find_map(|effect| match effect {
-            Effect::Session(_, Command::Storage(token, StorageRequest::DiskUsage(node))) => {
-                Some((*token, node.clone()))
-            }
-            _ => None,
-        })
+        driver.streams(Session::disk_usage).pop().map(|(call, node)| (call, node.clone()))
     };
     driver.keys("3d");
     assert!(request(&driver).is_none());
     driver.keys("S");
-    let (token, node) = request(&driver).unwrap();
+    let (call, node) = request(&driver).unwrap();
     seen(&mut driver, node.clone(), machine("6.1.0"));
     let usage = DiskUsage {
         images: Some(3 << 30),
@@ -179,7 +169,7 @@ fn node_page_measures_the_disk_on_request() {
         logs: Err("no root".into()),
     };
     let event = StorageEvent::DiskUsage(node, DiskScope::Full, Ok(usage));
-    driver.send(Event::Storage(token, Box::new(event)));
+    driver.send(call.reply(event));
     assert_line(&driver, &["images", "3 GiB"]);
     assert_line(&driver, &["container logs", "?"]);
 }

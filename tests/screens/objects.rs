@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use skep::{
     cluster::{Delta, ListId, Mount, NetworkId, StatePart, TaskState},
-    session::{Command, Event, RawKind, Token},
+    session::{Command, Event, RawKind, Session},
     ui::Effect,
 };
 
@@ -211,13 +211,7 @@ fn stack_drills_down_to_its_services_and_plans_cover_all_of_them() {
     driver.keys("<esc>");
     assert!(driver.screen(120, 40).contains("Stacks 2"), "{}", driver.screen(120, 40));
     driver.keys("f");
-    let requests = driver.effects.iter().rev().find_map(|effect| match effect {
-        skep::ui::Effect::Session(_, skep::session::Command::Documents(_, targets)) => {
-            Some(targets.len())
-        }
-        _ => None,
-    });
-    assert_eq!(requests, Some(3));
+    assert_eq!(driver.documents_request().map(|targets| targets.len()), Some(3));
     // The Services view is no longer limited to the stack.
     driver.keys("<esc>2");
     assert!(driver.screen(120, 40).contains("Services 4"));
@@ -288,14 +282,10 @@ fn compare_shows_the_diff_between_two_configs() {
         let config = cluster.configs.iter_mut().find(|c| &*c.name == name).unwrap();
         config.created = config.created.map(|at| at.add_nanos(-days * 86_400_000_000_000));
     }
-    let requests = |driver: &Driver| -> Vec<(Token, String)> {
-        let requests = driver.effects.iter().filter_map(|effect| match effect {
-            Effect::Session(_, Command::Raw(token, RawKind::Config, id)) => {
-                Some((*token, id.clone()))
-            }
-            _ => None,
-        });
-        requests.collect()
+    let requests = |driver: &Driver| {
+        let calls = driver.calls(Session::raw_document).into_iter();
+        let of_configs = calls.filter(|(_, (kind, _))| *kind == RawKind::Config);
+        Vec::from_iter(of_configs.map(|(call, (_, id))| (call, id.clone())))
     };
     let ids = |driver: &Driver| -> Vec<String> {
         requests(driver).into_iter().map(|(_, id)| id).collect()
@@ -305,8 +295,8 @@ fn compare_shows_the_diff_between_two_configs() {
     driver.keys(":configs<enter>/app-2<enter>=");
     assert_eq!(ids(&driver), ["id-of-app-1", "id-of-app-2"]);
     let contents = ["a = 1\npassword = old\n", "a = 1\npassword = new\nb = 2\n"];
-    for ((token, _), content) in requests(&driver).into_iter().zip(contents) {
-        driver.send(Event::Raw(token, Ok(document(content))));
+    for ((call, _), content) in requests(&driver).into_iter().zip(contents) {
+        driver.send(call.reply(Ok(document(content))));
     }
     let hidden = driver.screen(80, 24);
     assert!(hidden.contains("1 line removed, 2 added"), "{hidden}");
@@ -332,8 +322,8 @@ fn compare_shows_the_diff_between_two_configs() {
     let mut driver = Driver::new(&cluster, false);
     driver.keys(":compare app-1 app-2<enter>x");
     let [old, new] = requests(&driver).try_into().unwrap();
-    driver.send(Event::Raw(old.0, Err("gone \u{1b}[31m".into())));
-    driver.send(Event::Raw(new.0, Ok(document("a"))));
+    driver.send(old.0.reply(Err("gone \u{1b}[31m".into())));
+    driver.send(new.0.reply(Ok(document("a"))));
     let screen = driver.screen(80, 24);
     assert!(screen.contains("cannot load config: gone") && !screen.contains("removed"), "{screen}");
 }

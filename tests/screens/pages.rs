@@ -2,12 +2,7 @@
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use serde_json::json;
-use skep::{
-    action::plan::ServiceHistory,
-    cluster::{Mode, RestartCondition, TaskState},
-    session::{Command, Event},
-    ui::Effect,
-};
+use skep::cluster::{Mode, RestartCondition, TaskState};
 
 use crate::{
     cluster_fixture::{ago, cluster, shop},
@@ -110,16 +105,11 @@ fn service_page_names_the_time_and_the_author_of_the_last_change() {
     c.last().spec = document.spec.to_string().into();
     let mut driver = Driver::new(&c, true);
     driver.keys("2d");
-    let token = driver.effects.iter().find_map(|effect| match effect {
-        Effect::Session(_, Command::Versions(token, _)) => Some(*token),
-        _ => None,
-    });
     let stored = json!({
         "hash": "", "version": 1, "at": ago(60), "exactly": true, "who": "ann", "image": "",
         "spec": document.spec,
     });
     let versions = vec![serde_json::from_value(stored).unwrap()];
-    let history = ServiceHistory { document, versions, incomplete_reason: None };
-    driver.send(Event::Versions(token.unwrap(), Ok(Box::new(history))));
+    driver.respond_with_history(document, versions);
     insta::assert_snapshot!("service_changed", driver.screen(80, 40));
 }

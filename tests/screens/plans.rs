@@ -129,11 +129,7 @@ fn plan_cannot_be_confirmed_before_it_is_drawn() {
 
 /// Returns the IDs in the most recent request for documents.
 fn requested_ids(driver: &Driver) -> Vec<String> {
-    let last = driver.effects.iter().rev().find_map(|e| match e {
-        Effect::Session(_, Command::Documents(_, targets)) => Some(targets),
-        _ => None,
-    });
-    last.into_iter().flatten().map(|t| t.id().to_owned()).collect()
+    driver.documents_request().into_iter().flatten().map(|t| t.id().to_owned()).collect()
 }
 
 fn three_services() -> Cluster {

@@ -6,7 +6,7 @@ use serde_json::json;
 use skep::{
     cluster::{TaskState, UpdateState},
     engine::{LogFrame, Output},
-    session::{Command, Event, FollowedLog, Token},
+    session::{Command, Event, FollowedLog, Session, Token},
     ui::Effect,
 };
 
@@ -185,21 +185,15 @@ fn rollout_that_was_started_elsewhere_compares_its_versions() {
         log(&mut driver, stream, &["GET /cart 200 40ms"; 30]);
     }
     log(&mut driver, 3, &["GET /cart 500 3ms"; 30]);
-    let request = driver.effects.iter().find_map(|effect| match effect {
-        Effect::Session(_, Command::ReadErrors(token, queries, _)) => {
-            Some((*token, queries[0].clone()))
-        }
-        _ => None,
-    });
-    let (token, query) = request.unwrap();
-    let errors = answer(&query, |log| {
+    let (call, (queries, _)) = driver.streams(Session::errors).remove(0);
+    let errors = answer(&queries[0], |log| {
         Some(if is_new_task(&c, log) {
             repeated("ERROR PAYMENT_KEY is not set", 20, 1)
         } else {
             startup()
         })
     });
-    driver.send(Event::Errors(token, errors.into()));
+    driver.send(call.reply(errors));
     driver.advance_secs(1);
     insta::assert_snapshot!(driver.screen(80, 24));
 }

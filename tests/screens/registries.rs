@@ -4,8 +4,7 @@ use serde_json::json;
 use skep::{
     action::plan::{Credentials, Document, ImageFacts, ResolvedImage},
     cluster::{Manifest, Platform, RegistryError},
-    session::{Command, Event},
-    ui::Effect,
+    session::Session,
 };
 
 use crate::{
@@ -42,7 +41,7 @@ fn resolve(driver: &mut Driver) {
 }
 
 fn resolve_as(driver: &mut Driver, needs_login: bool) {
-    let (token, image) = driver.resolve_request().expect("the image should have been requested");
+    let image = driver.last_argument(Session::resolve_image).unwrap().clone();
     let login = Ok(Some(Credentials("login".into())));
     let resolved = ResolvedImage {
         image,
@@ -51,20 +50,16 @@ fn resolve_as(driver: &mut Driver, needs_login: bool) {
         needs_login,
         stores_login: false,
     };
-    driver.send(Event::ImageResolved(token, Box::new(resolved)));
+    driver.answer(Session::resolve_image, Box::new(resolved));
 }
 
 fn check_tags(driver: &mut Driver) {
     driver.keys("2U");
-    let request = driver.effects.iter().find_map(|effect| match effect {
-        Effect::Session(_, Command::CheckTags(token, query)) => Some((*token, query.clone())),
-        _ => None,
-    });
-    let (token, query) = request.expect("the check should have been requested");
+    let query = driver.last_argument(Session::image_facts).unwrap().clone();
     let results = [Err(RegistryError::LoginRequired), Ok(manifest())];
     let manifests = query.tags.into_iter().zip(results).collect();
     let facts = ImageFacts { manifests, ..ImageFacts::default() };
-    driver.send(Event::TagsChecked(token, Ok(Box::new(facts))));
+    driver.answer(Session::image_facts, Ok(Box::new(facts)));
 }
 
 #[test]
@@ -108,7 +103,7 @@ fn outdated_service_is_updated_from_the_list() {
     insta::assert_snapshot!(driver.screen(80, 24));
     driver.keys("<enter>");
     driver.respond_with_documents(vec![document()]);
-    let (_, image) = driver.resolve_request().unwrap();
+    let image = driver.last_argument(Session::resolve_image).unwrap().clone();
     assert_eq!(image, format!("shop/api:1.8@{}", manifest().digest));
     resolve(&mut driver);
     driver.keys("y");

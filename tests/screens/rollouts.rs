@@ -6,8 +6,7 @@ use serde_json::{Value, json};
 use skep::{
     action::plan::Document,
     cluster::{FailureAction, TaskState, UpdateConfig, UpdateState},
-    session::{Command, Event, Outcome},
-    ui::Effect,
+    session::{Event, Outcome, Session},
 };
 
 use crate::{
@@ -115,13 +114,7 @@ fn canary_card_counts_down_and_offers_next_steps() {
     assert!(driver.screen(80, 24).contains("next task in 3m50s"), "{}", driver.screen(80, 24));
 
     // Try continuing at full speed, rolling back and opening the log.
-    let request_count = |driver: &Driver| {
-        driver
-            .effects
-            .iter()
-            .filter(|e| matches!(e, Effect::Session(_, Command::Documents(..))))
-            .count()
-    };
+    let request_count = |driver: &Driver| driver.calls(Session::documents).len();
     let before = request_count(&driver);
     driver.keys("<c-g>");
     driver.respond_with_documents(vec![document(&spec("shop/api:1.9", true), 100)]);

@@ -8,12 +8,11 @@ use skep::{
         sites::Response,
         wiring::{ContainerWiring, SocketCheck},
     },
-    session::{Command, Event},
+    session::{Event, Session},
     triage::{
         checks::reach::{Exchange, ReachQuery, UrlTrace},
         evidence::EvidenceRequest,
     },
-    ui::Effect,
 };
 
 use crate::{
@@ -43,14 +42,6 @@ fn sites() -> Cluster {
     c
 }
 
-fn last_command<T>(driver: &Driver, select: impl Fn(&Command) -> Option<T>) -> T {
-    let selected = |effect: &Effect| match effect {
-        Effect::Session(_, command) => select(command),
-        _ => None,
-    };
-    driver.effects.iter().rev().find_map(selected).unwrap()
-}
-
 #[test]
 fn routes_show_faults_first_and_enter_traces_the_selected_site() {
     let c = sites();
@@ -67,20 +58,16 @@ fn routes_show_faults_first_and_enter_traces_the_selected_site() {
     insta::assert_snapshot!("routes", driver.screen(80, 24));
 
     driver.keys("<enter>");
-    let (token, url) = last_command(&driver, |command| match command {
-        Command::Reach(token, query) => match &**query {
-            ReachQuery::Url(url) => Some((*token, url.clone())),
-            ReachQuery::Service { .. } => None,
-        },
-        _ => None,
-    });
+    let Some(ReachQuery::Url(url)) = driver.last_argument(Session::reach).cloned() else {
+        panic!("a request should be traced");
+    };
     let store = c.store();
     let mut trace = UrlTrace::new(&store, &url);
     trace.add_exchange(Exchange {
         result: Ok(Response { status: 504, ..Response::default() }),
         certificate_error: None,
     });
-    driver.send(Event::Reached(token, Ok(trace.finish(None))));
+    driver.answer(Session::reach, Ok(trace.finish(None)));
     insta::assert_snapshot!("reach", driver.screen(80, 24));
 }
 
@@ -94,10 +81,7 @@ fn palette_completes_service_names_and_passes_other_hosts_unchanged() {
         ("<esc>:reach https://shop.example/a<enter>", &["https://shop.example/a"]),
     ] {
         driver.keys(keys);
-        let query = last_command(&driver, |command| match command {
-            Command::Reach(_, query) => Some((**query).clone()),
-            _ => None,
-        });
+        let query = driver.last_argument(Session::reach).unwrap().clone();
         assert_eq!(Ok(query), ReachQuery::parse(arguments));
     }
 }

@@ -3,11 +3,7 @@
 use std::collections::BTreeSet;
 
 use crossterm::event::MouseEventKind;
-use skep::{
-    cluster::TaskState,
-    session::{Command, Token},
-    ui::Effect,
-};
+use skep::{cluster::TaskState, session::Session};
 
 use crate::{
     cluster_fixture::{Cluster, cluster},
@@ -95,12 +91,7 @@ fn named_on_screen(driver: &Driver) -> BTreeSet<String> {
 fn targets_of(driver: &mut Driver, keys: &str) -> BTreeSet<String> {
     driver.effects.clear();
     driver.keys(keys);
-    let targets = driver.effects.iter().find_map(|effect| match effect {
-        Effect::Session(_, Command::Documents(token, targets)) if *token != Token::MAINTENANCE => {
-            Some(targets.clone())
-        }
-        _ => None,
-    });
+    let targets = driver.calls(Session::documents).first().map(|(_, targets)| targets.to_vec());
     if targets.is_some() {
         driver.keys("<esc>");
     }

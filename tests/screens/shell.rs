@@ -4,7 +4,7 @@ use skep::{
     cluster::grant::ClusterNo,
     commands::{shell_grant, write_grant},
     session::{
-        ConnectionStatus, Event, Generation, Token,
+        ConnectionStatus, Event, Generation, Responder, Session,
         access::{ShellError, ShellHandle, ShellOutcome, ShellWarning, ShellWarningKind},
     },
     ui::{Effect, Msg, OpenCluster, ShellExit},
@@ -28,15 +28,11 @@ fn shell_connection(name: &str) -> ShellHandle {
     }
 }
 
-/// Returns the token of the most recent request to start a shell.
-fn shell_request(driver: &Driver) -> Option<Token> {
-    driver.effects.iter().rev().find_map(|effect| match effect {
-        Effect::Shell(_, token, approved) => {
-            assert_eq!(approved.plan().name, "shop_web.2");
-            Some(*token)
-        }
-        _ => None,
-    })
+/// Returns the responder of the most recent request to start a shell.
+fn shell_request(driver: &Driver) -> Option<Responder<Result<ShellHandle, ShellError>>> {
+    let (call, approved) = driver.calls(Session::shell).pop()?;
+    assert_eq!(approved.plan().name, "shop_web.2");
+    Some(call)
 }
 
 /// Reports that the shell exited and returns the screen.
@@ -61,9 +57,9 @@ fn is_handed_over(driver: &Driver) -> bool {
 fn shell_takes_over_the_terminal_without_a_confirmation() {
     let mut driver = with_task_selected(false);
     driver.keys("!");
-    let token = shell_request(&driver).expect("the shell should start");
+    let call = shell_request(&driver).expect("the shell should start");
     insta::assert_snapshot!("shell_starting", driver.screen(80, 24));
-    driver.send(Event::Shell(token, Box::new(Ok(shell_connection("shop_web.2")))));
+    driver.send(call.reply(Ok(shell_connection("shop_web.2"))));
     assert!(is_handed_over(&driver));
     let screen = end_shell(&mut driver, ShellOutcome::Exited(Some(7)));
     assert!(screen.contains("shop_web.2: the shell exited with code 7"), "{screen}");
@@ -93,9 +89,9 @@ fn failure_to_record_a_shell_is_reported() {
 fn canceled_shell_does_not_take_over_the_terminal() {
     let mut driver = with_task_selected(false);
     driver.keys("!");
-    let token = shell_request(&driver).unwrap();
+    let call = shell_request(&driver).unwrap();
     driver.keys("<esc>");
-    driver.send(Event::Shell(token, Box::new(Ok(shell_connection("shop_web.2")))));
+    driver.send(call.reply(Ok(shell_connection("shop_web.2"))));
     assert!(!is_handed_over(&driver));
 }
 
@@ -103,17 +99,14 @@ fn canceled_shell_does_not_take_over_the_terminal() {
 fn container_without_a_shell_offers_a_debug_container_with_its_own_confirmation() {
     let mut driver = with_task_selected(false);
     driver.keys("!");
-    let token = shell_request(&driver).unwrap();
+    let call = shell_request(&driver).unwrap();
     driver.effects.clear();
     let error = ShellError::NoShell(vec!["alpine:3.20".into(), "alpine:3.19".into()]);
-    driver.send(Event::Shell(token, Box::new(Err(error))));
+    driver.send(call.reply(Err(error)));
     insta::assert_snapshot!("shell_beside", driver.screen(80, 24));
     assert!(shell_request(&driver).is_none());
     driver.keys("y");
-    let debug_image = driver.effects.iter().find_map(|effect| match effect {
-        Effect::Shell(_, _, approved) => approved.plan().debug_image.clone(),
-        _ => None,
-    });
+    let debug_image = &driver.last_argument(Session::shell).unwrap().plan().debug_image;
     assert_eq!(debug_image.as_deref(), Some("alpine:3.20"));
 }
 
@@ -121,10 +114,10 @@ fn container_without_a_shell_offers_a_debug_container_with_its_own_confirmation(
 fn shell_start_failure_shows_the_reason() {
     let mut driver = with_task_selected(false);
     driver.keys("!");
-    let token = shell_request(&driver).unwrap();
+    let call = shell_request(&driver).unwrap();
     let reason = "shop_web.2 runs on node-2, which can't be reached: no login; run ssh-add";
     let error = ShellError::Unreachable(reason.into());
-    driver.send(Event::Shell(token, Box::new(Err(error))));
+    driver.send(call.reply(Err(error)));
     let screen = driver.screen(120, 24);
     assert!(screen.contains(reason), "{screen}");
 }
@@ -134,12 +127,12 @@ fn shell_start_failure_shows_the_reason() {
 fn shell_error_stays_fully_visible_until_a_key_is_pressed() {
     let mut driver = with_task_selected(false);
     driver.keys("!");
-    let token = shell_request(&driver).unwrap();
+    let call = shell_request(&driver).unwrap();
     let reason = "shop_web.2 runs on node-2, which can't be reached: ssh://ops@node-2.example.org: \
         the host key is not known (No ED25519 host key is known for node-2.example.org): run 'ssh \
         ops@node-2.example.org' once and compare its fingerprint; run 'skep nodes --login', which \
         asks at the terminal once for all nodes";
-    driver.send(Event::Shell(token, Box::new(Err(ShellError::Unreachable(reason.into())))));
+    driver.send(call.reply(Err(ShellError::Unreachable(reason.into()))));
     let is_fully_visible = |driver: &Driver| {
         let screen = driver.screen(80, 24);
         screen.split_whitespace().collect::<Vec<_>>().join(" ").contains(reason)

@@ -3,8 +3,8 @@
 use ratatui::style::Modifier;
 use skep::{
     cluster::{NodeState, TaskState},
-    session::{Event, Outcome},
-    ui::{Effect, View},
+    session::{Event, Outcome, Session},
+    ui::View,
 };
 
 use crate::{
@@ -69,11 +69,8 @@ fn typing_replaces_the_old_filter_unless_the_cursor_moves_first() {
 #[test]
 fn shell_on_a_service_prefers_a_running_task_on_the_connected_manager() {
     let shell_in = |service: &str| {
-        driver_after(&format!("2/{service}<enter>!")).effects.iter().find_map(|effect| match effect
-        {
-            Effect::Shell(_, _, approved) => Some(approved.plan().name.clone()),
-            _ => None,
-        })
+        let driver = driver_after(&format!("2/{service}<enter>!"));
+        driver.last_argument(Session::shell).map(|approved| approved.plan().name.clone())
     };
     assert_eq!(shell_in("shop_db").as_deref(), Some("shop_db.1"));
     assert_eq!(shell_in("shop_web").as_deref(), Some("shop_web.2"));

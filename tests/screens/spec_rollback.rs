@@ -2,13 +2,13 @@
 
 use serde_json::{Value, json};
 use skep::{
-    action::plan::{Change, Document, PastDeploy, PastService, ServiceHistory},
+    action::plan::{Change, Document, PastDeploy, PastService},
     cluster::{
         Entry, EntryCategory, EntryLevel, StackDeploy, Subject, TaskState, UpdateState,
         UpdateStatus,
         spec::{CurrentSpec, SpecVersion},
     },
-    session::{Command, Event},
+    session::{Command, Event, Session},
     state::SpecHistory,
     ui::Effect,
 };
@@ -55,17 +55,8 @@ fn open_rollback(document: Document, versions: Vec<SpecVersion>) -> Driver {
 
 fn open_rollback_in(mut driver: Driver, document: Document, versions: Vec<SpecVersion>) -> Driver {
     driver.keys("2/shop_api<enter>r");
-    let token = driver.effects.iter().rev().find_map(|effect| match effect {
-        Effect::Session(_, Command::Versions(token, id)) if id.as_str() == "id-of-shop_api" => {
-            Some(*token)
-        }
-        _ => None,
-    });
-    let history = ServiceHistory { document, versions, incomplete_reason: None };
-    driver.send(Event::Versions(
-        token.expect("the history should be requested"),
-        Ok(Box::new(history)),
-    ));
+    assert_eq!(driver.last_argument(Session::versions).unwrap().as_str(), "id-of-shop_api");
+    driver.respond_with_history(document, versions);
     driver
 }
 
@@ -258,10 +249,6 @@ fn deploys_followed_by_task_failures_are_marked() {
     driver
         .send(Event::History([history, vec![changed(7_000), failed(6_990)]].concat(), Vec::new()));
     driver.keys("9jr");
-    let token = driver.effects.iter().rev().find_map(|effect| match effect {
-        Effect::Session(_, Command::PastDeploys(token, _)) => Some(*token),
-        _ => None,
-    });
     let deploy = |secs, image: &str| PastDeploy {
         stack: "shop".into(),
         deploy: StackDeploy { at: ago(secs), who: None },
@@ -277,7 +264,7 @@ fn deploys_followed_by_task_failures_are_marked() {
         skipped: Vec::new(),
     };
     let deploys = vec![deploy(7_200, "api:2"), deploy(90_000, "api:1")];
-    driver.send(Event::PastDeploys(token.expect("the history should be requested"), Ok(deploys)));
+    driver.answer(Session::past_deploys, Ok(deploys));
     let screen = driver.screen(120, 30);
     let line = |image: &str| {
         let expected = format!("image → {image}");

@@ -15,7 +15,7 @@ use skep::{
         Delta, FailureAction, StackDeploy, TaskState, UpdateConfig, UpdateState, grant::ClusterNo,
     },
     commands::write_grant,
-    session::{Command, DeployedFiles, Event, Outcome, StackRequest, Token},
+    session::{Command, DeployedFiles, Event, Outcome, Responder, Session, StackRequest},
     ui::{Effect, Msg, OpenCluster},
 };
 
@@ -89,17 +89,14 @@ fn commands(driver: &Driver) -> impl DoubleEndedIterator<Item = &Command> {
 }
 
 /// Returns the most recent request to record a stack operation.
-fn stack_request(driver: &Driver) -> Option<(Token, &StackRequest)> {
-    commands(driver).rev().find_map(|command| match command {
-        Command::RecordStack(token, request) => Some((*token, request)),
-        _ => None,
-    })
+fn stack_request(
+    driver: &Driver,
+) -> Option<(Responder<Result<Box<Recording>, String>>, &StackRequest)> {
+    driver.calls(Session::record_stack).pop()
 }
 
 pub fn record(driver: &mut Driver, recorded: Result<Recording, &str>) {
-    let (token, _) = stack_request(driver).expect("a recording should have been requested");
-    let recorded = recorded.map(Box::new).map_err(str::to_owned);
-    driver.send(Event::StackRecorded(token, recorded));
+    driver.answer(Session::record_stack, recorded.map(Box::new).map_err(str::to_owned));
 }
 
 fn write_count(driver: &Driver) -> usize {
@@ -187,11 +184,7 @@ fn stack_is_deployed_from_compose_files() {
 }
 
 fn list_directory(driver: &mut Driver, names: &[&str]) {
-    let token = commands(driver).rev().find_map(|command| match command {
-        Command::ListDirectory(token, _) => Some(*token),
-        _ => None,
-    });
-    driver.send(Event::Directory(token.unwrap(), names.iter().map(|&name| name.into()).collect()));
+    driver.answer(Session::list_directory, names.iter().map(|&name| name.into()).collect());
 }
 
 #[test]
@@ -211,10 +204,6 @@ fn deploy_form_offers_a_file_completes_paths_and_sets_options() {
 fn export_is_copied_as_shown_and_saved_to_a_new_file() {
     let mut driver = Driver::new(&shop(), true);
     driver.keys("9jy");
-    let token = commands(&driver).find_map(|command| match command {
-        Command::ReadStacks(token, _) => Some(*token),
-        _ => None,
-    });
     let mut web = spec("shop_web", "web:1", 2);
     web["TaskTemplate"]["ContainerSpec"]["Env"] = json!(["API_TOKEN=abcdef"]);
     let source = skep::action::compose::StackSource {
@@ -223,7 +212,7 @@ fn export_is_copied_as_shown_and_saved_to_a_new_file() {
         networks: Default::default(),
         configs: Default::default(),
     };
-    driver.send(Event::Stacks(token.unwrap(), Ok(vec![source])));
+    driver.answer(Session::stack_sources, Ok(vec![source]));
     driver.keys("cW");
     insta::assert_snapshot!("export_form", driver.screen(80, 24));
     driver.keys("<enter>W<down><tab><enter>");
@@ -242,10 +231,10 @@ fn export_is_copied_as_shown_and_saved_to_a_new_file() {
 fn esc_cancels_a_recording() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("9jucompose.yml<enter>");
-    let (token, _) = stack_request(&driver).unwrap();
+    let (call, _) = stack_request(&driver).unwrap();
     driver.keys("<esc>");
-    assert!(commands(&driver).any(|command| matches!(command, Command::StopRecording)));
-    driver.send(Event::StackRecorded(token, Ok(Box::new(deploy()))));
+    assert!(call.is_canceled());
+    driver.send(call.reply(Ok(Box::new(deploy()))));
     let screen = driver.screen(80, 24);
     assert!(
         screen.contains("files           compose.yml") && !screen.contains("Plan:"),
@@ -419,7 +408,7 @@ fn esc_after_a_complete_deploy_command_returns_to_the_view() {
     driver.keys(command);
     driver.keys("<esc>");
     assert!(!driver.screen(80, 24).contains("╭ Deploy"), "{}", driver.screen(80, 24));
-    assert!(commands(&driver).any(|command| matches!(command, Command::StopRecording)));
+    assert!(stack_request(&driver).unwrap().0.is_canceled());
     // An error opens the prompt so that the user can correct the arguments.
     driver.keys(command);
     record(&mut driver, Err("open a.yml: no such file"));
@@ -624,11 +613,7 @@ fn changed_secret_produces_a_plan_that_rotates_it() {
 fn stack_rolls_back_to_an_earlier_deploy() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("9jr");
-    let token = commands(&driver).rev().find_map(|command| match command {
-        Command::PastDeploys(token, services) if services.len() == 3 => Some(*token),
-        _ => None,
-    });
-    let token = token.expect("the deploy history should be requested");
+    assert_eq!(driver.last_argument(Session::past_deploys).map(Vec::len), Some(3));
     let past = |secs, user: Option<&str>, image: &str| PastDeploy {
         stack: "shop".into(),
         deploy: StackDeploy { at: ago(secs), who: user.map(Into::into) },
@@ -648,7 +633,7 @@ fn stack_rolls_back_to_an_earlier_deploy() {
         }],
     };
     let deploys = vec![past(7_200, Some("ann"), "shop_web:2"), past(90_000, None, "shop_web:1")];
-    driver.send(Event::PastDeploys(token, Ok(deploys)));
+    driver.answer(Session::past_deploys, Ok(deploys));
     assert_snapshots("stack_past", &driver);
     driver.keys("j<enter>");
     let Some((_, StackRequest::PastDeploy(requested))) = stack_request(&driver) else { panic!() };
@@ -672,11 +657,7 @@ fn stack_rolls_back_to_an_earlier_deploy() {
 fn stack_rollback_without_an_earlier_deploy_explains_why() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("9jr");
-    let token = commands(&driver).rev().find_map(|command| match command {
-        Command::PastDeploys(token, _) => Some(*token),
-        _ => None,
-    });
-    driver.send(Event::PastDeploys(token.unwrap(), Ok(Vec::new())));
+    driver.answer(Session::past_deploys, Ok(Vec::new()));
     assert!(driver.screen(80, 24).contains("No earlier deploy with different service specs"));
 }
 

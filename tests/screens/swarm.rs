@@ -4,7 +4,7 @@ use serde_json::json;
 use skep::{
     action::plan::SwarmChange,
     cluster::{JoinRole, SwarmSettings, UnlockKey},
-    session::{Command, Event, ManagerStatus, Reachability, Transport},
+    session::{Command, Event, ManagerStatus, Reachability, Session, Transport},
     ui::Effect,
 };
 
@@ -23,7 +23,7 @@ fn open_page(read_only: bool, worker_token: &str) -> Driver {
         "DefaultAddrPool": ["10.0.0.0/8"], "SubnetSize": 24, "DataPathPort": 4789,
         "JoinTokens": { "Worker": worker_token, "Manager": "SWMTKN-1-manager" },
     }));
-    driver.send(Event::Swarm(Ok(Box::new(settings.unwrap()))));
+    driver.answer(Session::swarm_settings, Ok(Box::new(settings.unwrap())));
     driver
 }
 

@@ -5,8 +5,8 @@ use skep::{
     action::plan::{Change, Document, Refusal, ResolvedImage},
     cluster::{RegistryError, TagError, TagList, grant::ClusterNo},
     commands::write_grant,
-    session::{Command, Event, Token},
-    ui::{Effect, OpenCluster, StartupOptions},
+    session::Session,
+    ui::{OpenCluster, StartupOptions},
 };
 
 use crate::{cluster_fixture::cluster, driver::Driver};
@@ -34,20 +34,10 @@ fn open_prompt(lists_tags: bool) -> Driver {
     driver
 }
 
-fn request(driver: &Driver) -> Option<(Token, String)> {
-    driver.effects.iter().find_map(|effect| match effect {
-        Effect::Session(_, Command::ListTags(token, repository)) => {
-            Some((*token, repository.clone()))
-        }
-        _ => None,
-    })
-}
-
 fn respond(driver: &mut Driver, result: Result<Option<TagError>, TagError>) {
-    let (token, repository) = request(driver).unwrap();
-    assert_eq!(repository, REPOSITORY);
+    assert_eq!(driver.last_argument(Session::list_tags).unwrap(), REPOSITORY);
     let tags = ["1.10.0", "1.10.1", "1.8.3", "1.9.0", "latest"].map(str::to_owned).to_vec();
-    driver.send(Event::TagsListed(token, result.map(|cut_short| TagList { tags, cut_short })));
+    driver.answer(Session::list_tags, result.map(|cut_short| TagList { tags, cut_short }));
 }
 
 /// Presses Enter, and returns the image that is resolved for the plan.
@@ -56,7 +46,7 @@ fn submit(driver: &mut Driver) -> String {
     let id = "id-of-ledger_production_invoice-mailer";
     let service = json!({ "ID": id, "Version": { "Index": 7 }, "Spec": spec("1.9.0") });
     driver.respond_with_documents(vec![Document::from_service(&service).unwrap()]);
-    driver.resolve_request().unwrap().1
+    driver.last_argument(Session::resolve_image).unwrap().clone()
 }
 
 #[test]
@@ -102,7 +92,7 @@ fn down_opens_the_form_if_there_is_no_list() {
     respond(&mut unreachable, Err(TagError::TimedOut));
     assert!(unreachable.screen(80, 24).contains(&TagError::TimedOut.to_string()));
     let turned_off = open_prompt(false);
-    assert_eq!(request(&turned_off), None);
+    assert_eq!(turned_off.last_argument(Session::list_tags), None);
     for mut driver in [unreachable, turned_off] {
         driver.keys("<down>");
         assert!(driver.documents_request().is_some());

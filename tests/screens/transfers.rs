@@ -1,10 +1,6 @@
 //! The forms of a backup, a restore and a move.
 
-use skep::{
-    cluster::Mount,
-    session::{Command, Event},
-    ui::Effect,
-};
+use skep::{cluster::Mount, session::Session};
 
 use crate::{cluster_fixture::cluster, driver::Driver};
 
@@ -37,13 +33,9 @@ fn forms_have_defaults_and_choices() {
 #[test]
 fn restore_offers_the_newest_backup_of_its_volume_and_rejects_bad_values() {
     let mut driver = driver_after(":volumes<enter>E");
-    let token = driver.effects.iter().find_map(|effect| match effect {
-        Effect::Session(_, Command::ListDirectory(token, _)) => Some(*token),
-        _ => None,
-    });
     let names = ["20260101T000000", "20260202T000000", "old-20260303T000000"];
     let names = names.map(|name| format!("data-{name}.tar.gz"));
-    driver.send(Event::Directory(token.unwrap(), names.into()));
+    driver.answer(Session::list_directory, names.into());
     driver.keys("<down><down><down>x<enter>");
     insta::assert_snapshot!("restore_form_error", driver.screen(80, 24));
 }

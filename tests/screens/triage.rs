@@ -185,11 +185,7 @@ fn task_that_was_starting_before_a_suspension_is_judged_only_after_it_is_read_ag
     driver.suspend_for_secs(45);
     assert!(!is_reported(&mut driver), "the first response doesn't include the task");
 
-    let token = driver.effects.iter().find_map(|effect| match effect {
-        skep::ui::Effect::Session(_, skep::session::Command::Refresh(token, _)) => Some(*token),
-        _ => None,
-    });
-    driver.send(Event::Refreshed(token.unwrap(), Ok(())));
+    driver.send(driver.refresh_request().unwrap().reply(Ok(())));
     assert!(is_reported(&mut driver), "the task is really stuck");
 }
 

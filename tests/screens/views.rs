@@ -5,7 +5,7 @@ use serde_json::json;
 use skep::{
     action::{execute::Outcome, plan::Document},
     cluster::{Delta, EngineEvent, ListId, ListScope, Mode, ServiceId, TaskState},
-    session::{Command, ConnectionStatus, Event, Generation, LogFrame, Output},
+    session::{Command, ConnectionStatus, Event, Generation, LogFrame, Output, Responder},
     ui::Effect,
 };
 
@@ -156,27 +156,23 @@ fn scaling_to_zero_requires_typing_the_name() {
     assert!(sent(&driver));
 }
 
-/// Confirms a scale, and returns the token of the read that follows.
-fn confirm_scale(driver: &mut Driver) -> skep::session::Token {
+/// Confirms a scale, and returns the responder of the read that follows.
+fn confirm_scale(driver: &mut Driver) -> Responder<Result<(), String>> {
     driver.holds_refreshes = true;
     driver.keys("2/shop_api<enter>s5<enter>");
     driver.respond_with_documents(vec![document("shop_api", 3)]);
     driver.keys("y");
-    let token = driver.effects.iter().find_map(|effect| match effect {
-        Effect::Session(_, Command::Refresh(token, _)) => Some(*token),
-        _ => None,
-    });
-    token.expect("a confirmation should read fresh state")
+    driver.refresh_request().expect("a confirmation should read fresh state")
 }
 
 #[test]
 fn confirmed_plan_waits_for_fresh_state_and_keeps_the_keys_typed_meanwhile() {
     let mut driver = Driver::new(&shop(), false);
-    let token = confirm_scale(&mut driver);
+    let refresh = confirm_scale(&mut driver);
     driver.keys("3");
     assert!(!driver.effects.iter().any(is_write));
 
-    driver.send(Event::Refreshed(token, Ok(())));
+    driver.send(refresh.reply(Ok(())));
     assert!(driver.effects.iter().any(is_write));
     let screen = driver.screen(80, 24);
     assert!(screen.contains("╭ Nodes"), "{screen}");
@@ -185,16 +181,16 @@ fn confirmed_plan_waits_for_fresh_state_and_keeps_the_keys_typed_meanwhile() {
 #[test]
 fn confirmed_plan_is_not_sent_without_fresh_state_or_after_esc() {
     let mut driver = Driver::new(&shop(), false);
-    let token = confirm_scale(&mut driver);
-    driver.send(Event::Refreshed(token, Err("connection refused".into())));
+    let refresh = confirm_scale(&mut driver);
+    driver.send(refresh.reply(Err("connection refused".into())));
     let screen = driver.screen(80, 24);
     assert!(screen.contains("Nothing was sent: connection refused"), "{screen}");
     assert!(!driver.effects.iter().any(is_write));
 
     let mut driver = Driver::new(&shop(), false);
-    let token = confirm_scale(&mut driver);
+    let refresh = confirm_scale(&mut driver);
     driver.keys("<esc>");
-    driver.send(Event::Refreshed(token, Ok(())));
+    driver.send(refresh.reply(Ok(())));
     assert!(!driver.effects.iter().any(is_write));
 }
 

@@ -8,7 +8,7 @@ use skep::{
         volumes::{DirectoryListing, FileKind, FileStart, ListingLimit, VolumeContent, VolumeFile},
     },
     commands::write_grant,
-    session::{Command, Event, StorageEvent, Token, job::JobEvent},
+    session::{Command, Event, Session, StorageEvent, Token, job::JobEvent},
     ui::{Effect, OpenCluster},
 };
 
@@ -22,10 +22,11 @@ fn browse(driver: Driver, hosts: &[&str]) -> Driver {
     let mut driver = driver.loaded_with(&cluster().manager("m1").node("n2"));
     driver.keys(":volumes<enter>");
     let volume = StoredVolume { name: "old".into(), ..StoredVolume::default() };
+    let (call, _) = driver.streams(Session::volumes).remove(0);
     for host in hosts {
         let node = format!("id-of-{host}").as_str().into();
         let event = StorageEvent::Volumes(node, Ok(vec![volume.clone()]));
-        driver.send(Event::Storage(Token(0), Box::new(event)));
+        driver.send(call.reply(event));
     }
     driver.advance_secs(1);
     driver.keys("<c-o>");

@@ -3,14 +3,13 @@
 use skep::{
     action::plan::Target,
     cluster::{Availability, Delta, TaskState, evidence::Reading},
-    session::{Command, Event},
+    session::{Event, Session},
     triage::evidence::EvidenceRequest,
-    ui::Effect,
 };
 
 use crate::support::{
     cluster_fixture::{Cluster, cluster, shop},
-    driver::Driver,
+    driver::{Driver, call_of},
     errors_fixture::{answer, is_new_task, released, repeated, startup},
     evidence_fixture::response,
 };
@@ -91,13 +90,11 @@ fn why_shows_its_progress_and_then_the_reason_for_a_crash() {
 fn planned(c: &Cluster, keys: &str) -> Vec<Target> {
     let mut driver = Driver::new(c, false);
     driver.keys(keys);
-    let targets = driver.effects.iter().flat_map(|effect| match effect {
-        Effect::Session(_, Command::Documents(_, targets)) => targets.clone(),
-        Effect::Session(_, Command::Versions(_, id)) if keys.contains("rollback") => {
-            vec![id.clone().into()]
-        }
-        _ => Vec::new(),
-    });
+    let targets =
+        driver.effects.iter().flat_map(|effect| match call_of(effect, Session::versions) {
+            Some((_, id)) if keys.contains("rollback") => vec![id.clone().into()],
+            _ => call_of(effect, Session::documents).map_or_default(|(_, targets)| targets.clone()),
+        });
     targets.collect()
 }
 

@@ -4,19 +4,17 @@
 use std::time::Duration;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use futures_util::Stream;
 use ratatui::{
     Terminal, TerminalOptions, Viewport, backend::TestBackend, buffer::Buffer, layout::Rect,
 };
 use skep::{
-    action::plan::{Document, ReadBack, ResolvedImage, ServiceHistory},
+    action::plan::{Document, ReadBack, ResolvedImage, ServiceHistory, Target},
     cluster::{
         Delta, RegistryError, Timestamp, grant::ClusterNo, hosts::NodeFacts, spec::SpecVersion,
     },
     commands::{cleanup_grant, shell_grant, write_grant},
-    session::{
-        Command, ConnectionStatus, Event, Generation, SessionEvent, StorageEvent, StorageRequest,
-        Token,
-    },
+    session::{Command, ConnectionStatus, Event, Generation, Responder, Session, SessionEvent},
     ui::{App, Effect, Msg, OpenCluster, StartupOptions, draw},
 };
 
@@ -27,9 +25,29 @@ pub fn is_write(effect: &Effect) -> bool {
     matches!(effect, Effect::Session(_, Command::Apply { .. }))
 }
 
-fn resolve_request(effect: &Effect) -> Option<(Token, String)> {
-    let Effect::Session(_, Command::ResolveImage(token, image)) = effect else { return None };
-    Some((*token, image.clone()))
+/// Returns the responder and the argument if `effect` calls the async `method`.
+pub fn call_of<A: 'static, F: Future<Output: 'static>>(
+    effect: &Effect,
+    method: impl FnOnce(Session, A) -> F + 'static,
+) -> Option<(Responder<F::Output>, &A)> {
+    input_of(effect, method)
+}
+
+/// Like [`call_of`], for a method that returns a stream.
+pub fn stream_of<A: 'static, S: Stream<Item: 'static>>(
+    effect: &Effect,
+    method: impl FnOnce(Session, A) -> S + 'static,
+) -> Option<(Responder<S::Item>, &A)> {
+    input_of(effect, method)
+}
+
+fn input_of<A: 'static, T: 'static>(
+    effect: &Effect,
+    method: impl Sized + 'static,
+) -> Option<(Responder<T>, &A)> {
+    let Effect::Session(_, Command::Call(call)) = effect else { return None };
+    let (argument, responder) = call.input::<_, A, T>(method)?;
+    Some((responder.clone(), argument))
 }
 
 pub struct Driver {
@@ -123,47 +141,81 @@ impl Driver {
 
     fn update(&mut self, message: Msg) {
         let effects = self.app.update(message, self.now);
-        let request = effects.iter().find_map(resolve_request);
-        let lookup = effects.iter().find_map(|effect| match effect {
-            Effect::Session(cluster, Command::Storage(token, StorageRequest::Facts(_))) => {
-                Some((cluster.0, *token))
-            }
-            _ => None,
-        });
-        let refresh = effects.iter().find_map(|effect| match effect {
-            Effect::Session(cluster, Command::Refresh(token, _)) => Some((cluster.0, *token)),
-            _ => None,
-        });
         let has_copied = effects.iter().any(|effect| matches!(effect, Effect::Copy(_)));
+        let responses = Vec::from_iter(effects.iter().filter_map(|e| self.default_response(e)));
         self.effects.extend(effects);
         if has_copied {
             self.update(Msg::Copied(skep::ui::CopyOutcome::Copied));
         }
-        if let Some((cluster, token)) = refresh.filter(|_| !self.holds_refreshes) {
-            self.send_to(cluster, Event::Refreshed(token, Ok(())));
-        }
-        if let Some((cluster, token)) = lookup {
-            self.send_to(
-                cluster,
-                Event::Storage(token, Box::new(StorageEvent::Facts(self.node_facts.clone()))),
-            );
-        }
-        if let Some((token, image)) = request.filter(|_| !self.has_registry) {
-            let manifest = Err(RegistryError::Unreachable("no such host".into()));
-            let resolved = ResolvedImage {
-                image,
-                manifest: Some(manifest),
+        responses.into_iter().for_each(|response| self.send_session_event(response));
+    }
+
+    /// Returns the response to a read that the test doesn't respond to itself.
+    fn default_response(&self, effect: &Effect) -> Option<SessionEvent> {
+        let Effect::Session(cluster, command) = effect else { return None };
+        let event = if let Command::Refresh(_, responder) = command
+            && !self.holds_refreshes
+        {
+            responder.reply(Ok(()))
+        } else if let Some((responder, _)) = call_of(effect, Session::node_facts) {
+            responder.reply(self.node_facts.clone())
+        } else if let Some((responder, image)) = call_of(effect, Session::resolve_image)
+            && !self.has_registry
+        {
+            responder.reply(Box::new(ResolvedImage {
+                image: image.clone(),
+                manifest: Some(Err(RegistryError::Unreachable("no such host".into()))),
                 login: Ok(None),
                 needs_login: false,
                 stores_login: false,
-            };
-            self.send(Event::ImageResolved(token, Box::new(resolved)));
-        }
+            }))
+        } else {
+            return None;
+        };
+        Some(SessionEvent::Cluster(*cluster, event))
     }
 
-    /// Returns the most recent request to resolve an image.
-    pub fn resolve_request(&self) -> Option<(Token, String)> {
-        self.effects.iter().rev().find_map(resolve_request)
+    /// Returns the responder and the argument of each call of the async `method`, oldest first.
+    pub fn calls<A: 'static, F: Future<Output: 'static>>(
+        &self,
+        method: impl FnOnce(Session, A) -> F + Copy + 'static,
+    ) -> Vec<(Responder<F::Output>, &A)> {
+        self.effects.iter().filter_map(|effect| call_of(effect, method)).collect()
+    }
+
+    /// Like [`Self::calls`], for a method that returns a stream.
+    pub fn streams<A: 'static, S: Stream<Item: 'static>>(
+        &self,
+        method: impl FnOnce(Session, A) -> S + Copy + 'static,
+    ) -> Vec<(Responder<S::Item>, &A)> {
+        self.effects.iter().filter_map(|effect| stream_of(effect, method)).collect()
+    }
+
+    /// Returns the argument of the most recent call of `method`.
+    pub fn last_argument<A: 'static, F: Future<Output: 'static>>(
+        &self,
+        method: impl FnOnce(Session, A) -> F + Copy + 'static,
+    ) -> Option<&A> {
+        self.calls(method).pop().map(|(_, argument)| argument)
+    }
+
+    /// Lets the most recent call of `method` return `result`.
+    #[track_caller]
+    pub fn answer<A: 'static, F: Future<Output: Send + 'static>>(
+        &mut self,
+        method: impl FnOnce(Session, A) -> F + Copy + 'static,
+        result: F::Output,
+    ) {
+        let (responder, _) = self.calls(method).pop().expect("the method should have been called");
+        self.send(responder.reply(result));
+    }
+
+    /// Returns the responder of the first refresh.
+    pub fn refresh_request(&self) -> Option<Responder<Result<(), String>>> {
+        self.effects.iter().find_map(|effect| match effect {
+            Effect::Session(_, Command::Refresh(_, responder)) => Some(responder.clone()),
+            _ => None,
+        })
     }
 
     pub fn send_deltas(&mut self, deltas: Vec<Delta>) {
@@ -212,41 +264,36 @@ impl Driver {
         }
     }
 
-    /// Returns the token of the most recent request for documents.
-    pub fn documents_request(&self) -> Option<Token> {
-        self.effects.iter().rev().find_map(|e| match e {
-            Effect::Session(_, Command::Documents(token, _)) => Some(*token),
-            _ => None,
+    /// Returns the targets of the most recent request for documents.
+    pub fn documents_request(&self) -> Option<Vec<Target>> {
+        self.effects.iter().rev().find_map(|effect| match effect {
+            Effect::Session(_, Command::ReadForMaintenance(target)) => Some(vec![target.clone()]),
+            _ => call_of(effect, Session::documents).map(|(_, targets)| targets.clone()),
         })
     }
 
     pub fn respond_with_documents(&mut self, documents: Vec<Document>) {
-        let token = self.documents_request().expect("documents should have been requested");
-        self.send(Event::Documents(token, Ok(documents)));
+        let response = self.effects.iter().rev().find_map(|effect| match effect {
+            Effect::Session(_, Command::ReadForMaintenance(_)) => {
+                Some(Event::MaintenanceDocument(documents.last().cloned().map(Box::new)))
+            }
+            _ => Some(call_of(effect, Session::documents)?.0.reply(Ok(documents.clone()))),
+        });
+        self.send(response.expect("documents should have been requested"));
     }
 
     /// Responds to the most recent request for a service's history. `versions` are newest first.
     pub fn respond_with_history(&mut self, document: Document, versions: Vec<SpecVersion>) {
-        let token = self.effects.iter().rev().find_map(|effect| match effect {
-            Effect::Session(_, Command::Versions(token, _)) => Some(*token),
-            _ => None,
-        });
         let history = ServiceHistory { document, versions, incomplete_reason: None };
-        let token = token.expect("a history should have been requested");
-        self.send(Event::Versions(token, Ok(Box::new(history))));
+        self.answer(Session::versions, Ok(Box::new(history)));
     }
 
     /// Responds to the most recent read-back request with a single document.
     pub fn respond_to_read_back(&mut self, document: Document) {
-        let asked = self.effects.iter().rev().find_map(|e| match e {
-            Effect::Session(_, Command::ReadBack(token, _)) => Some(*token),
-            _ => None,
-        });
+        let is_request = |e: &Effect| matches!(e, Effect::Session(_, Command::ReadBack(_)));
+        assert!(self.effects.iter().any(is_request), "a read-back should have been requested");
         let found = (document.target.clone(), ReadBack::Found(Box::new(document)));
-        self.send(Event::ReadBack(
-            asked.expect("a read-back should have been requested"),
-            vec![found],
-        ));
+        self.send(Event::ReadBack(vec![found]));
     }
 
     /// Renders the screen into a buffer, which includes the styles.

@@ -9,11 +9,16 @@ use skep::{
     commands::{cleanup_grant, write_grant},
     demo::Demo,
     engine::connect::{Connector, Endpoint, NodeSettings},
-    session::{Budget, Command, ConnectionStatus, Event, SessionConfig, SessionEvent, Sessions},
+    session::{
+        Budget, Command, ConnectionStatus, Event, Responder, Session, SessionConfig, SessionEvent,
+        Sessions,
+    },
     state::{History, SpecHistory},
     triage::{SiteRequests, Thresholds},
     ui::{App, Effect, Msg, OpenCluster, StartupOptions, draw},
 };
+
+use super::driver::call_of;
 
 /// A timeout that is long enough for the slowest machine.
 const LONG_TIMEOUT: Duration = Duration::from_secs(90);
@@ -28,10 +33,26 @@ pub struct HeadlessUi {
     clock_offset: i64,
     /// The number of plans that the UI has submitted to be applied.
     pub applied_plans: usize,
-    /// The number of pending requests for the documents that a plan is built from.
-    pending_reads: usize,
+    /// The reads that plans are built from. Each returns true while the UI waits for it.
+    plan_reads: Vec<IsAwaited>,
     /// The delay that the session announced after each lost connection.
     pub retry_delays: Vec<Duration>,
+}
+
+type IsAwaited = Box<dyn Fn() -> bool + Send + Sync>;
+
+fn is_awaited<T: Send + 'static>(responder: Responder<T>) -> IsAwaited {
+    Box::new(move || !responder.is_canceled())
+}
+
+fn plan_read(effect: &Effect) -> Option<IsAwaited> {
+    if let Effect::Session(_, Command::Refresh(_, responder)) = effect {
+        return Some(is_awaited(responder.clone()));
+    }
+    let documents = call_of(effect, Session::documents).map(|(call, _)| is_awaited(call));
+    let image = call_of(effect, Session::resolve_image).map(|(call, _)| is_awaited(call));
+    let facts = call_of(effect, Session::node_facts).map(|(call, _)| is_awaited(call));
+    documents.or(image).or(facts)
 }
 
 pub fn now() -> Timestamp {
@@ -140,7 +161,7 @@ impl HeadlessUi {
             dir,
             clock_offset: 0,
             applied_plans: 0,
-            pending_reads: 0,
+            plan_reads: Vec::new(),
             retry_delays: Vec::new(),
         }
     }
@@ -165,15 +186,9 @@ impl HeadlessUi {
 
     async fn run_effects(&mut self, effects: Vec<Effect>) {
         for effect in effects {
+            self.plan_reads.extend(plan_read(&effect));
             if let Effect::Session(index, command) = effect {
                 self.applied_plans += usize::from(matches!(command, Command::Apply(_)));
-                self.pending_reads += usize::from(matches!(
-                    command,
-                    Command::Documents(..)
-                        | Command::ResolveImage(..)
-                        | Command::Refresh(..)
-                        | Command::Storage(_, skep::session::StorageRequest::Facts(_))
-                ));
                 self.sessions.send(index, command);
             }
         }
@@ -214,14 +229,6 @@ impl HeadlessUi {
     }
 
     async fn handle_event(&mut self, event: SessionEvent) {
-        let is_read = matches!(
-            event,
-            SessionEvent::Cluster(
-                _,
-                Event::Documents(..) | Event::ImageResolved(..) | Event::Refreshed(..)
-            )
-        ) || matches!(&event, SessionEvent::Cluster(_, Event::Storage(_, storage)) if matches!(**storage, skep::session::StorageEvent::Facts(_)));
-        self.pending_reads -= usize::from(is_read);
         if let SessionEvent::Cluster(_, Event::Connection(_, status)) = &event
             && let ConnectionStatus::Lost { retry_in, .. } = status
         {
@@ -233,7 +240,7 @@ impl HeadlessUi {
 
     /// Processes session events until every pending plan has received everything that it reads.
     pub async fn wait_for_plans(&mut self) {
-        while self.pending_reads > 0 {
+        while self.plan_reads.iter().any(|is_awaited| is_awaited()) {
             let event = tokio::time::timeout(LONG_TIMEOUT, self.sessions.events.recv()).await;
             self.handle_event(event.unwrap().unwrap()).await;
         }

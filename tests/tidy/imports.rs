@@ -74,12 +74,13 @@ const RESTRICTED_IMPORTS: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// The modules that reach a cluster only through the commands and events of a session.
+/// The modules that reach a cluster only through the calls, commands and events of a session.
 const SESSION_CLIENTS: [&str; 3] = ["ui", "monitor", "session::observer"];
 
 /// The only types of sessions and their I/O layers that the pure layers may import: those that
 /// commands and events carry, and the pure drivers that produce commands.
 const SESSION_PROTOCOL_TYPES: &[&str] = &[
+    "Call",
     "Collected",
     "Command",
     "Event",
@@ -116,14 +117,15 @@ const SESSION_PROTOCOL_TYPES: &[&str] = &[
     "SessionEvent",
     "StackRequest",
     "StorageEvent",
-    "StorageRequest",
+    "ImageListing",
+    "Reply",
+    "Session",
     "ShellOutcome",
     "ShellWarningKind",
     "ShellError",
     "ShellInput",
     "ShellHandle",
     "ShellWarning",
-    "ShellIo",
     "ShellOutput",
     "JobEvent",
     "CopyProgress",

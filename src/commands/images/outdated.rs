@@ -1,12 +1,11 @@
 //! `skep images --outdated`: lists the services whose tags point to newer images.
 
-use anyhow::{Result, anyhow};
+use anyhow::{Error, Result, anyhow};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use serde_json::{Value, json};
 use skep_action::plan::{ImageQuery, ImageStatus, TagCheck, TagSurvey, summarize_tag_checks};
 use skep_base::text::clean;
-use skep_engine::{Engine, connect::CredentialStore};
-use skep_session::{Needs, TagSource, list_tags, read_image_facts};
+use skep_session::{Needs, Session};
 
 use crate::{
     CommandContext,
@@ -24,7 +23,7 @@ enum TagListing {
     NotRequested,
     /// Holds the reason.
     TurnedOff(&'static str),
-    From(TagSource),
+    Enabled,
 }
 
 /// Checks every service. Finding an outdated image is not an error.
@@ -34,9 +33,8 @@ pub async fn run(cx: &CommandContext<'_>, args: &ImagesArgs) -> Result<u8> {
     if !store.services_known() {
         return Err(anyhow!("the services can't be read")).exit_code(UNKNOWN);
     }
-    let credentials = cx.credentials();
     let query = ImageQuery::new(store);
-    let facts = read_image_facts(&session.manager(), session.nodes(), &credentials, query).await;
+    let facts = session.handle().image_facts(query).await.map_err(Error::msg)?;
     let mut checks = TagCheck::all(store, &facts);
 
     let listing = if !args.newer {
@@ -46,16 +44,14 @@ pub async fn run(cx: &CommandContext<'_>, args: &ImagesArgs) -> Result<u8> {
     } else if cx.cluster()?.read_only {
         TagListing::TurnedOff("skep is read-only")
     } else {
-        TagListing::From(cx.tag_source())
+        TagListing::Enabled
     };
     match listing {
         TagListing::NotRequested => {}
         TagListing::TurnedOff(reason) => {
             print_notices(&[format!("Newer versions were not checked, because {reason}.")]);
         }
-        TagListing::From(source) => {
-            add_newer_versions(&mut checks, source, &session.manager(), &credentials).await;
-        }
+        TagListing::Enabled => add_newer_versions(&mut checks, session.handle()).await,
     }
 
     print(&if args.json {
@@ -71,14 +67,9 @@ pub async fn run(cx: &CommandContext<'_>, args: &ImagesArgs) -> Result<u8> {
     Ok(if !checks.is_empty() && checks.iter().all(is_unknown) { UNKNOWN } else { 0 })
 }
 
-async fn add_newer_versions(
-    checks: &mut [TagCheck],
-    source: TagSource,
-    manager: &Engine,
-    credentials: &CredentialStore,
-) {
+async fn add_newer_versions(checks: &mut [TagCheck], session: Session) {
     let list = async |repository: String| {
-        let result = list_tags(source, manager, credentials, &repository).await;
+        let result = session.clone().list_tags(repository.clone()).await;
         (repository, result)
     };
     let mut survey = TagSurvey::new(checks);
@@ -97,7 +88,7 @@ async fn add_newer_versions(
 
 fn to_text(checks: &[TagCheck], listing: TagListing) -> String {
     let row = |first: [&str; 3], versions: [&str; 3], detail: &str| {
-        let versions = versions.into_iter().filter(|_| matches!(listing, TagListing::From(_)));
+        let versions = versions.into_iter().filter(|_| matches!(listing, TagListing::Enabled));
         let cells = first.into_iter().chain(versions).chain([detail]);
         Vec::from_iter(cells.map(|cell| clean(cell).into_owned()))
     };
@@ -144,7 +135,7 @@ fn to_json(checks: &[TagCheck], listing: TagListing) -> Value {
         let error = match listing {
             TagListing::NotRequested => return object,
             TagListing::TurnedOff(reason) => Some(reason.to_owned()),
-            TagListing::From(_) => check.version_gap().map(ToString::to_string),
+            TagListing::Enabled => check.version_gap().map(ToString::to_string),
         };
         let newer = check.versions.clone().unwrap_or_default().newer;
         object["newest_patch"] = json!(newer.patch);

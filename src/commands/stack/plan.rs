@@ -8,6 +8,7 @@ use skep_cluster::spec::Disclosure;
 use skep_config::FailOn;
 use skep_session::{
     DeployFlags, Needs, StackRequest,
+    direct::ReadOptions,
     lifecycle::{Attendance, Proposal, Request, StackOptions, State},
     terminal::ExitSignals,
 };
@@ -17,7 +18,7 @@ use crate::{
     CommandContext,
     cli::GLOBAL,
     shared::{
-        apply::{Reviewer, print_plan, printable_outline, read_sources},
+        apply::{Reviewer, print_plan, printable_outline},
         args::ConfirmArgs,
         disclosure,
         error::{FAILED, USAGE, WithExitCode},
@@ -100,9 +101,9 @@ async fn plan(cx: &CommandContext<'_>, files: &StackFiles) -> Result<(PlanOutlin
     let request = Request::Stack(files.options(cx, false).await?);
     let mut session = cx.open_for_plan(Needs::specs()).await?;
     let mut operation = session.new_operation(&request, Attendance::Unattended).await?;
-    let sources = read_sources(cx, Duration::ZERO);
+    let options = ReadOptions { timeout: Duration::ZERO, is_persistent: false };
     while matches!(operation.state(), State::Reading(_)) {
-        session.serve(&mut operation, &sources).await;
+        session.serve(&mut operation, &options).await;
         print_notices(&operation.take_notices());
     }
 

@@ -10,7 +10,7 @@ use crate::{
     access::{clock::wall_clock, exit_feed::ExitFeed, panics::catch_panic},
     actor::{
         Actor, ConnectionEnd, FIRST_PROBE_DELAY, PROBE_INTERVAL, SINGLE_MANAGER_PROBE_INTERVAL,
-        STABLE_AFTER, SessionEnd, wait_until_due, writes::PlanWriter,
+        STABLE_AFTER, SessionEnd, commands::Connection, wait_until_due, writes::PlanWriter,
     },
     connection::{failover::Failover, race::Winner, selector::Manager},
     poller::{Poller, failover_reason::FailoverReason},
@@ -109,12 +109,7 @@ impl Actor {
             .then(|| ExitFeed::start(engine.clone(), self.exit_sender.clone()));
         self.own_requests = crate::OwnRequests::new(&self.config.history, skew);
         self.last_log_access = Some(self.log_reader(&engine));
-        self.tails.set(
-            &self.log_reader(&engine).on_request(),
-            &self.out,
-            self.logs.0,
-            &self.logs.1,
-        );
+        self.follow_logs(&engine);
         self.follow_preview_logs(&engine);
         self.watcher.use_access(Some(self.log_reader(&engine)));
 
@@ -138,7 +133,9 @@ impl Actor {
                 biased;
                 command = self.inbox.recv() => {
                     let Some(command) = command else { return ConnectionEnd::UiClosed };
-                    self.handle_command(command, &engine, &mut poller, (writes.as_ref(), starter.as_ref()));
+                    let writes = writes.as_ref();
+                    let starter = starter.as_ref();
+                    self.handle_command(command, Ok(Connection { engine: &engine, poller: &mut poller, writes, starter }));
                 }
                 Some(join) = self.joins.recv() => self.add_managers(join).await,
                 event = poller.next() => {

@@ -1,9 +1,6 @@
 //! Handles the UI's requests for port forwards.
 
-use std::sync::Arc;
-
 use skep_action::plan::{ApprovalError, ApprovedForward};
-use skep_cluster::NodeId;
 
 use super::Actor;
 use crate::{
@@ -43,16 +40,5 @@ impl Actor {
         if let Some(relay) = self.forwards.remove(&token) {
             relay.abort();
         }
-    }
-
-    /// Reads the ports that a container exposes. Nothing is reported if that fails.
-    pub(super) fn read_exposed_ports(&self, token: Token, node: NodeId, container: Arc<str>) {
-        let nodes = self.nodes.on_request();
-        let out = self.out.clone();
-        tokio::spawn(async move {
-            let engine = nodes.engine(&node).await.ok()?;
-            let network = engine.container_network(&container).await.ok()??;
-            out.send(Event::ExposedPorts(token, network.exposed_ports)).await.ok()
-        });
     }
 }

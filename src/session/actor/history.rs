@@ -2,7 +2,7 @@
 
 use skep_cluster::{Period, Timestamp};
 use skep_engine::Engine;
-use skep_state::{Record, SpecHistory};
+use skep_state::Record;
 
 use crate::{access::clock::wall_clock, poller::Poller, protocol::Event};
 
@@ -58,11 +58,6 @@ impl Actor {
                 let _ = out.send(Event::DeployedFiles(files)).await;
             }
         });
-    }
-
-    /// Returns the spec history and the ID of the current Swarm.
-    pub(super) fn spec_history(&self) -> (SpecHistory, String) {
-        (self.config.history.versions.clone(), self.swarm.clone().unwrap_or_default())
     }
 
     pub(super) fn persist(&self, record: Record) {

@@ -4,14 +4,14 @@ use futures_util::{StreamExt, stream};
 use skep_engine::Engine;
 use skep_triage::{
     evidence::{Batch, EvidenceRequest, Purpose},
-    facts::errors::{ErrorQuery, WatchedService},
+    facts::errors::WatchedService,
 };
 use tokio::time::Instant;
 
 use super::Actor;
 use crate::{
     Collector,
-    logs::{access::LogAccess, errors::read_errors, search::LogSearch},
+    logs::{access::LogAccess, search::LogSearch},
     protocol::{Event, Token},
 };
 
@@ -27,6 +27,11 @@ impl Actor {
             own_requests: self.own_requests.clone(),
             purpose: Purpose::Request,
         }
+    }
+
+    pub(super) fn follow_logs(&mut self, engine: &Engine) {
+        let (view, tasks) = &self.logs;
+        self.tails.set(&self.log_reader(engine).on_request(), &self.out, *view, tasks);
     }
 
     /// Has the preview follow its logs. It may stay open for months.
@@ -51,24 +56,6 @@ impl Actor {
             let access = if needs_node { &access.on_request() } else { access };
             self.searches.set(access, &self.out, searches);
         }
-    }
-
-    pub(super) fn read_errors(&mut self, token: Token, queries: Vec<ErrorQuery>, purpose: Purpose) {
-        let Some(access) = &self.last_log_access else { return };
-        let access = access.with_purpose(purpose);
-        let out = self.out.clone();
-        let reader = tokio::spawn(async move {
-            let mut results = std::pin::pin!(read_errors(access, queries));
-            while let Some(result) = results.next().await {
-                let Ok(()) = out.send(Event::Errors(token, result.into())).await else { return };
-            }
-        });
-        self.error_readers.retain(|_, reader| !reader.is_finished());
-        self.error_readers.insert(token, reader.abort_handle());
-    }
-
-    pub(super) fn stop_reading_errors(&mut self, token: Token) {
-        self.error_readers.remove(&token).into_iter().for_each(|reader| reader.abort());
     }
 
     pub(super) fn collect(&self, batch: Batch) {

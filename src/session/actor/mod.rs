@@ -3,15 +3,12 @@
 
 mod commands;
 mod connection;
-pub(crate) mod documents;
 mod forward;
 mod history;
 mod jobs;
 mod logins;
 mod logs;
 mod managers;
-mod network;
-mod registry;
 mod storage;
 mod swarm;
 pub(crate) mod writes;
@@ -39,6 +36,7 @@ use tokio::{
 };
 
 use crate::{
+    LocalSources,
     access::{
         clock::wall_clock,
         exit_feed::MAX_QUEUED_EXITS,
@@ -59,7 +57,7 @@ use crate::{
         outbox::{EventSender, UiClosed},
     },
     sampler::{SampleSources, Sampler},
-    stacks::{StackRecorder, drift::DriftTask},
+    stacks::drift::DriftTask,
 };
 
 /// Interval between attempts while the Swarm has no leader.
@@ -109,8 +107,6 @@ pub(super) struct Actor {
     join_sender: mpsc::Sender<Join>,
     joins: mpsc::Receiver<Join>,
     managers: Managers,
-    /// The reads of images, volumes and containers that the UI can cancel.
-    storage_reads: HashMap<Token, AbortHandle>,
     /// ID of the Swarm, known once a manager has responded.
     swarm: Option<String>,
     generation: Generation,
@@ -124,7 +120,6 @@ pub(super) struct Actor {
     preview_tails: Tails,
     watcher: LogWatcher,
     searches: Searches,
-    error_readers: HashMap<Token, AbortHandle>,
     /// Log access through the manager that was last in use.
     last_log_access: Option<LogAccess>,
     own_requests: super::OwnRequests,
@@ -138,10 +133,8 @@ pub(super) struct Actor {
     forward_tasks: JoinSet<()>,
     forwards: HashMap<Token, AbortHandle>,
     sampler: Sampler,
-    recorder: StackRecorder,
     drift: DriftTask,
-    /// The image for debug containers, which are used when a container has no shell.
-    debug_image: Option<String>,
+    local: Arc<LocalSources>,
     history_writer: HistoryWriter,
     /// The Swarm whose stored history has been sent to the UI.
     history_loaded_for: Option<String>,
@@ -205,7 +198,13 @@ impl Actor {
         let (join_sender, joins) = mpsc::channel(8);
         let sender = out.clone();
         let runtime = tokio::runtime::Handle::current();
-        let debug_image = config.nodes.config.debug_image.clone();
+        let local = Arc::new(LocalSources {
+            versions: config.history.versions.clone(),
+            timeline: config.history.timeline.clone(),
+            credentials: config.credentials.clone(),
+            tag_source: config.tag_source,
+            debug_image: config.nodes.config.debug_image.clone(),
+        });
         let prometheus = config.nodes.prometheus.take();
         let node_settings = Arc::new(config.nodes.clone());
         let (nodes, updates) = NodeEngines::start(std::mem::take(&mut config.nodes));
@@ -220,7 +219,6 @@ impl Actor {
         let drift = DriftTask::start(&config.history.versions, &out);
         Self {
             managers: Managers::new(std::mem::take(&mut config.managers)),
-            storage_reads: HashMap::new(),
             watcher: LogWatcher::start(out.clone()),
             config,
             out,
@@ -237,7 +235,6 @@ impl Actor {
             preview_logs: (Token(0), Vec::new()),
             preview_tails: Tails::for_preview(),
             searches: Searches::default(),
-            error_readers: HashMap::new(),
             last_log_access: None,
             own_requests: Default::default(),
             nodes,
@@ -248,9 +245,8 @@ impl Actor {
             forward_tasks: JoinSet::new(),
             forwards: HashMap::new(),
             sampler,
-            recorder: StackRecorder::default(),
             drift,
-            debug_image,
+            local,
             open_shells,
             history_writer,
             history_loaded_for: None,
@@ -374,7 +370,7 @@ impl Actor {
             open_shells: self.open_shells.clone(),
             swarm: if id.is_empty() { engine.endpoint().to_string() } else { id.to_string() },
             nodes: self.nodes.on_request(),
-            debug_image: self.debug_image.clone(),
+            debug_image: self.local.debug_image.clone(),
         })
     }
 

@@ -1,9 +1,9 @@
-//! Handles the UI's requests to read and change the Swarm itself.
+//! Handles the UI's requests to change the Swarm itself.
 
 use skep_action::{
     audit::Audit,
     plan::{ApprovedSwarmChange, Outcome, SwarmChange, SwarmReport},
-    swarm::{apply, read_settings},
+    swarm::apply,
 };
 use skep_engine::{Engine, EngineError};
 
@@ -14,21 +14,6 @@ use crate::{
 };
 
 impl Actor {
-    /// Reads the Swarm's settings in the background. A read-only UI never receives the join tokens.
-    pub(super) fn read_swarm(&self, engine: &Engine) {
-        let engine = engine.clone();
-        let out = self.out.clone();
-        let is_read_only = self.config.grant.is_none();
-        tokio::spawn(async move {
-            let read = catch_panic(&engine.endpoint().to_string(), read_settings(&engine)).await;
-            let mut settings = read.and_then(|read| read).map_err(|error| error.brief());
-            if is_read_only && let Ok(settings) = &mut settings {
-                settings.join_tokens = None;
-            }
-            out.send(Event::Swarm(settings.map(Box::new))).await
-        });
-    }
-
     /// Applies a change in the background. `manager` is `None` while disconnected.
     pub(super) fn change_swarm(&self, approved: ApprovedSwarmChange, manager: Option<&Engine>) {
         let engine = self.engine_for(&approved, manager);

@@ -20,10 +20,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::{
     access::{clock::wall_clock, panics::catch_panic},
-    protocol::{
-        Event,
-        outbox::{EventSender, UiClosed},
-    },
+    protocol::{Event, outbox::EventSender},
 };
 
 /// Applies plans for the lifetime of one connection. Only sessions with a write grant have one.
@@ -180,16 +177,14 @@ pub(crate) fn record_resolved_outcome(
 }
 
 /// Reports every step of a plan as rejected without sending anything.
-pub(super) async fn reject_steps(
-    out: &EventSender,
-    steps: &[Step],
-    reason: &str,
-) -> Result<(), UiClosed> {
-    for step in steps {
-        let outcome = Outcome::Rejected(format!("nothing was sent: {reason}"));
-        out.send(Event::Outcome(step.target.clone(), Box::new(outcome))).await?;
-    }
-    Ok(())
+pub(super) fn reject_steps(out: &EventSender, steps: Vec<Step>, reason: &str) {
+    let outcome = Outcome::Rejected(format!("nothing was sent: {reason}"));
+    let out = out.clone();
+    tokio::spawn(async move {
+        for step in steps {
+            let _ = out.send(Event::Outcome(step.target, Box::new(outcome.clone()))).await;
+        }
+    });
 }
 
 /// Time after which a write has either received a response or timed out.

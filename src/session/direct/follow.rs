@@ -189,13 +189,12 @@ impl DirectSession {
 
         // A drain derives its next write from the store, so that must have every task that it reads.
         let _earlier = self.store.take_missed_tasks();
-        let before = matches!(event, Event::Documents(..)).then(|| runner.clone());
+        let before = matches!(event, Event::MaintenanceDocument(_)).then(|| runner.clone());
         let output = runner.handle_event(event, &self.store, self.now());
         match before {
             Some(before) if self.poll_missed_tasks() => {
                 *runner = before;
-                let skipped = Event::Documents(crate::Token::MAINTENANCE, Ok(Vec::new()));
-                runner.handle_event(skipped, &self.store, self.now())
+                runner.handle_event(Event::MaintenanceDocument(None), &self.store, self.now())
             }
             _ => output,
         }

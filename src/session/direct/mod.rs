@@ -9,7 +9,7 @@ mod poll;
 mod verify;
 mod writer;
 
-use std::{path::PathBuf, time::Instant};
+use std::{sync::Arc, time::Instant};
 
 use skep_cluster::{Delta, ListId, LookupError, NodeId, Store, TaskScope, Timestamp};
 use skep_engine::{
@@ -20,14 +20,14 @@ use skep_triage::evidence::Depth;
 
 pub use self::{
     follow::{Conclusion, ProgressView, WaitOptions},
-    operate::ReadSources,
+    operate::ReadOptions,
     verify::VerifyError,
     writer::WriteSettings,
 };
-use self::{poll::Polling, writer::Writer};
+use self::{poll::Polling, verify::ReleaseResult, writer::Writer};
 use crate::{
-    LogAccess, Manager, Needs, NoUsableManager, RespondsToLists, Selected, ServiceNeed,
-    StateLoader, SwarmScope,
+    LocalSources, LogAccess, Manager, Needs, NoUsableManager, Reply, RespondsToLists, Selected,
+    ServiceNeed, Session, StateLoader, SwarmScope,
     access::{NodeEngines, clock::wall_clock, panics::catch_panic},
     add_route_evidence,
     connection::{fetch::Fetched, load::add_task_counts},
@@ -65,8 +65,9 @@ pub struct DirectSession {
     swarm_checked_at: Option<Instant>,
     polling: Polling,
     writer: Option<Writer>,
-    /// The directory of the stored history, if there is one.
-    timeline: Option<PathBuf>,
+    /// The reads of a verification that are in progress.
+    release_reads: Vec<Reply<ReleaseResult>>,
+    local: Arc<LocalSources>,
 }
 
 impl DirectSession {
@@ -97,8 +98,26 @@ impl DirectSession {
             swarm_checked_at: None,
             polling: Polling::default(),
             writer: None,
-            timeline: cluster.timeline.clone(),
+            release_reads: Vec::new(),
+            local: Arc::default(),
         })
+    }
+
+    pub fn use_local_sources(&mut self, local: LocalSources) {
+        self.local = Arc::new(local);
+    }
+
+    /// Returns a handle for a few reads, which share one timeout.
+    pub fn handle(&self) -> Session {
+        Session {
+            manager: Ok(self.manager()),
+            swarm: self.swarm_name(),
+            nodes: self.nodes().clone(),
+            logs: Some(self.logs.clone()),
+            starter: None,
+            is_read_only: self.writer.is_none(),
+            local: self.local.clone(),
+        }
     }
 
     /// Returns what has been loaded. Code that reads tasks belongs in [`Self::evaluate`], unless the

@@ -8,16 +8,12 @@ use std::{
 use skep_action::plan::{Document, Target};
 use skep_base::backoff::Backoff;
 use skep_cluster::{Delta, ServiceId, Store, TaskScope, grant::ClusterNo, hosts::NodeQuery};
-use skep_engine::connect::CredentialStore;
-use skep_state::{SeenImages, SpecHistory};
 
 use super::{DirectSession, LoadError};
 use crate::{
     Needs, ServiceNeed,
-    access::read_node_facts,
-    actor::documents::{load_history, read_documents},
     lifecycle::{Attendance, Operation, Read, Reading, Request, State},
-    read_login, resolve_image,
+    registry::read_login,
 };
 
 /// The longest time for which a read is repeated. A Swarm that has lost its leader needs time to
@@ -26,11 +22,9 @@ const MAX_RETRY_TIME: Duration = Duration::from_secs(60);
 /// The timeout for the Swarm's ID. A healthy engine responds immediately.
 const SWARM_ID_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What the reads of an operation use, apart from the cluster.
+/// How long the reads of an operation are repeated.
 #[derive(Clone)]
-pub struct ReadSources {
-    pub versions: SpecHistory,
-    pub credentials: CredentialStore,
+pub struct ReadOptions {
     /// How long a confirmed plan waits for a manager that is away.
     pub timeout: Duration,
     /// Repeat every read that fails, because giving up would leave a failed change in place.
@@ -54,14 +48,14 @@ impl DirectSession {
     }
 
     /// Performs the read that `operation` waits for, and continues the operation with its result.
-    pub async fn serve(&mut self, operation: &mut Operation, sources: &ReadSources) {
+    pub async fn serve(&mut self, operation: &mut Operation, options: &ReadOptions) {
         let State::Reading(read) = operation.state().clone() else { return };
         // A confirmed plan outlasts a short outage of its manager.
-        let is_persistent = sources.is_persistent || matches!(read, Read::Cluster);
-        let retry_time = if is_persistent { sources.timeout } else { Duration::ZERO };
+        let is_persistent = options.is_persistent || matches!(read, Read::Cluster);
+        let retry_time = if is_persistent { options.timeout } else { Duration::ZERO };
 
         let attempt = async |session: &mut Self| {
-            let reading = Box::pin(session.read(&read, operation, sources)).await?;
+            let reading = Box::pin(session.read(&read, operation)).await?;
             let provide = |store: &Store| {
                 let mut continued = operation.clone();
                 continued.provide(reading.clone(), store.into());
@@ -102,16 +96,7 @@ impl DirectSession {
         result
     }
 
-    async fn read(
-        &mut self,
-        read: &Read,
-        operation: &Operation,
-        sources: &ReadSources,
-    ) -> Result<Reading, String> {
-        let ReadSources { versions, credentials, .. } = sources;
-        let engine = self.manager();
-        let swarm = self.store.info().id.to_string();
-
+    async fn read(&mut self, read: &Read, operation: &Operation) -> Result<Reading, String> {
         Ok(match read {
             Read::Cluster => {
                 self.refresh(|store| operation.subjects(store)).await.map_err(|e| e.to_string())?;
@@ -120,21 +105,23 @@ impl DirectSession {
             Read::Documents(targets) => Reading::Documents(self.documents(targets).await?),
             Read::History(service) => {
                 let document = self.documents(&[service.clone().into()]).await?.remove(0);
-                Reading::History(load_history(document, versions.clone(), swarm).await.into())
+                Reading::History(self.handle().add_versions(document).await)
             }
             Read::Image { image, queries_registry: true } => {
-                Reading::Image(resolve_image(&engine, credentials, image.clone()).await.into())
+                Reading::Image(self.handle().resolve_image(image.clone()).await)
             }
             Read::Image { image, queries_registry: false } => {
-                Reading::Image(read_login(credentials, image.clone()).await.into())
+                Reading::Image(read_login(&self.local.credentials, image.clone()).await.into())
             }
             Read::Recording(request) => {
                 // The plan needs the stack's tasks, which load while the Docker CLI runs.
                 let members = self.store.services_of(request.stack());
                 let tasks =
                     Needs::tasks(TaskScope::of_services(members.iter().map(|s| s.id.clone())));
-                let record =
-                    request.record_with_history(&engine, versions.clone(), swarm, Some(members));
+                let engine = self.manager();
+                let versions = self.local.versions.clone();
+                let swarm = self.store.info().id.to_string();
+                let record = request.record_with_history(&engine, versions, swarm, Some(members));
                 let (recording, _) = tokio::join!(record, self.load(&tasks));
                 Reading::Recording(recording.map_err(|error| error.to_string())?.into())
             }
@@ -152,15 +139,14 @@ impl DirectSession {
             |target: &Target| Document::from_listed(self.store.service(target.service()?)?);
         match targets.iter().map(listed).collect() {
             Some(documents) => Ok(documents),
-            None => read_documents(&self.manager(), targets).await.map_err(|e| e.to_string()),
+            None => self.handle().documents(targets.to_vec()).await,
         }
     }
 
     /// Runs a plan's lookups on the nodes, and stores the results.
     pub async fn read_node_facts(&mut self, query: &NodeQuery) {
         if !query.is_empty() {
-            let seen = SeenImages::new(self.timeline.as_deref(), &self.swarm_name());
-            let facts = read_node_facts(self.nodes().clone(), query.clone(), seen).await;
+            let facts = self.handle().node_facts(query.clone()).await;
             self.apply(Delta::NodeFacts(facts.into()));
         }
     }

@@ -2,24 +2,28 @@
 
 use std::time::Duration;
 
-use futures_util::StreamExt;
+use futures_util::{StreamExt, stream};
 use skep_action::plan::Step;
-use skep_cluster::{Service, TaskScope, Timestamp};
+use skep_cluster::{Service, TaskScope, Timestamp, wiring::SocketCheck};
 use skep_triage::{
-    evidence::Depth,
+    evidence::{BACKGROUND_TIME_LIMIT, Depth, Purpose},
+    facts::errors::ServiceErrors,
     release::{READ_TIMEOUT, ReleaseRead, Verification},
 };
 use tokio::time::Instant;
 
 use super::{DirectSession, LoadError, follow::LAST_READ_TIMEOUT, poll::Update};
-use crate::{
-    Collector, Command, Event, Needs, OwnRequests, ServiceNeed, Token,
-    access::nodes::sockets::read_sockets, read_errors,
-};
+use crate::{Collected, Collector, Event, Needs, OwnRequests, Reply, ServiceNeed};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(700);
-/// Marks the queries for access logs, to distinguish their results from those for new errors.
-const ACCESS_LOGS: Token = Token(1);
+
+/// One result of a [`ReleaseRead`].
+pub(super) enum ReleaseResult {
+    Site(Collected),
+    AccessLog(ServiceErrors),
+    Errors(ServiceErrors),
+    Sockets(Vec<SocketCheck>),
+}
 
 /// The reason why a release can't be verified.
 #[derive(Debug, thiserror::Error)]
@@ -148,48 +152,49 @@ impl DirectSession {
         Ok(self.add_route_evidence(Depth::Proxies).await?)
     }
 
-    /// Performs `read` in the background. Its results arrive as events.
-    fn read_for_release(&self, read: ReleaseRead) {
+    /// Performs `read` in the background.
+    fn read_for_release(&mut self, read: ReleaseRead) {
         let Some(out) = self.writer.as_ref().map(|writer| writer.out.clone()) else { return };
-        let token = if matches!(read, ReleaseRead::AccessLogs(_)) { ACCESS_LOGS } else { Token(0) };
-        let access = self.logs.clone();
-        let mut events = match Command::read_for_release(read, token) {
-            Command::Collect(batch) => {
-                let deadline = Instant::now() + batch.time_limit;
-                let collector = Collector::new(access, Default::default(), deadline);
-                collector.collect(batch.requests).map(|read| Event::Evidence(read.into())).boxed()
+        let session = self.handle();
+        let results = match read {
+            ReleaseRead::Sites(requests) => {
+                let deadline = Instant::now() + BACKGROUND_TIME_LIMIT;
+                let collector = Collector::new(self.logs.clone(), Default::default(), deadline);
+                collector.collect(requests).map(ReleaseResult::Site).boxed()
             }
-            Command::ReadErrors(token, queries, _) => read_errors(access, queries)
-                .map(move |read| Event::Errors(token, read.into()))
-                .boxed(),
-            Command::ReadSockets { token, queries, waits } => {
-                let checks = read_sockets(access.nodes, queries, waits);
-                futures_util::stream::once(checks).map(move |c| Event::Sockets(token, c)).boxed()
+            ReleaseRead::AccessLogs(queries) => {
+                session.errors((queries, Purpose::Request)).map(ReleaseResult::AccessLog).boxed()
             }
-            _ => return,
+            ReleaseRead::Errors(queries) => {
+                session.errors((queries, Purpose::Request)).map(ReleaseResult::Errors).boxed()
+            }
+            ReleaseRead::Sockets(queries) => {
+                stream::once(session.sockets((queries, false))).map(ReleaseResult::Sockets).boxed()
+            }
         };
-        tokio::spawn(async move {
-            while let Some(event) = events.next().await {
-                let Ok(()) = out.send(event).await else { return };
-            }
-        });
+
+        let (responder, reply) = Reply::channel();
+        self.release_reads.push(reply);
+        tokio::spawn(async move { responder.forward(results, &out).await });
     }
 
     /// Passes the result of a read to its check.
     fn record(&mut self, event: Event, verification: &mut Verification) {
-        match event {
-            Event::Evidence(collected) => {
-                let (_, delta) = *collected;
+        let Event::Reply(result) = event else { return };
+        result.deliver();
+        let result = self.release_reads.iter_mut().find_map(Reply::take);
+        self.release_reads.retain(|reply| !reply.has_ended());
+
+        match result {
+            Some(ReleaseResult::Site((_, delta))) => {
                 delta.into_iter().for_each(|delta| self.apply(delta));
             }
-            Event::Errors(ACCESS_LOGS, result) => verification.record_access_log(*result),
-            Event::Errors(_, result) => verification.record_errors(*result, self.now()),
-            Event::Sockets(_, results) => {
-                results
-                    .iter()
-                    .for_each(|sockets| verification.record_sockets(sockets, &self.store));
+            Some(ReleaseResult::AccessLog(result)) => verification.record_access_log(result),
+            Some(ReleaseResult::Errors(result)) => verification.record_errors(result, self.now()),
+            Some(ReleaseResult::Sockets(checks)) => {
+                checks.iter().for_each(|check| verification.record_sockets(check, &self.store));
             }
-            _ => {}
+            None => {}
         }
     }
 }

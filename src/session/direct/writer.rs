@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::FutureExt;
 use skep_action::{audit::Audit, execute::Executor};
 use skep_cluster::{Service, grant::WriteGrant};
 use skep_state::{History, HistoryWriter, Record};
@@ -9,15 +10,11 @@ use tokio::sync::mpsc;
 
 use super::DirectSession;
 use crate::{
-    Command, Event, SessionEvent,
+    Command, Event, Session, SessionEvent,
     access::clock::wall_clock,
-    actor::{
-        documents::{fetch_documents, read_back},
-        writes::{PlanWriter, record_resolved_outcome},
-    },
+    actor::writes::{PlanWriter, record_resolved_outcome},
     poller::new_specs::NewSpecs,
     protocol::outbox::EventSender,
-    stacks::read_remains,
 };
 
 /// How long a command waits for its history to reach the disk.
@@ -86,6 +83,7 @@ impl DirectSession {
     /// Performs a command of a runner. Its response arrives as an event.
     pub fn send(&mut self, command: Command) {
         let engine = self.manager_without_timeout();
+        let session = Session { manager: Ok(engine.clone()), ..self.handle() };
         let swarm = self.swarm_name();
         let swarm_checked_at = self.swarm_checked_at;
         let Some(writer) = &mut self.writer else { return };
@@ -108,9 +106,16 @@ impl DirectSession {
         match command {
             Command::Apply(approved) => plans.get_or_insert_with(connect).apply(approved),
             Command::Deploy(approved) => plans.get_or_insert_with(connect).deploy(*approved),
-            Command::Documents(token, targets) => fetch_documents(&engine, out, token, targets),
-            Command::ReadBack(token, targets) => read_back(&engine, out, token, targets),
-            Command::StackRemains(stack) => read_remains(&engine, out, stack),
+            Command::ReadBack(targets) => {
+                out.spawn(session.read_back(targets).map(Event::ReadBack))
+            }
+            Command::ReadForMaintenance(target) => {
+                out.spawn(session.document(target).map(Event::MaintenanceDocument));
+            }
+            Command::StackRemains(stack) => {
+                let remains = session.stack_remains(stack.clone());
+                out.spawn(remains.map(|remains| Event::StackRemains(stack, remains)));
+            }
             Command::RecordOutcome(outcome) => {
                 record_resolved_outcome(*outcome, audit, history, swarm, out);
             }

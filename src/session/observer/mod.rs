@@ -28,7 +28,7 @@ use skep_triage::{
 use self::connection::ConnectionHistory;
 pub use self::connection::{Connection, ConnectionState};
 use crate::{
-    Command, ConnectionStatus, Event, Generation, Record, Token, access::NodeAccessStatus,
+    Command, ConnectionStatus, Event, Generation, Record, Reply, access::NodeAccessStatus,
 };
 
 /// The time without updates after which the data is stale. Nodes are polled every three seconds.
@@ -87,7 +87,7 @@ pub struct Observer {
     covered_until: Option<Timestamp>,
     stays_updated_at: Option<Timestamp>,
     /// The read that makes the data current again after skep was suspended.
-    catch_up: Option<Token>,
+    catch_up: Option<Reply<Result<(), String>>>,
     commands: Vec<Command>,
 }
 
@@ -148,10 +148,11 @@ impl Observer {
 
     /// Reads the cluster again if its data has become stale while skep was suspended. The first
     /// response after that would otherwise make old tasks look current, and so stuck.
-    pub fn catch_up(&mut self, token: Token) {
+    pub fn catch_up(&mut self) {
         if self.connection.is_connected() && self.is_stale() && self.catch_up.is_none() {
-            self.catch_up = Some(token);
-            self.commands.push(Command::Refresh(token, TaskScope::all()));
+            let (responder, reply) = Reply::channel();
+            self.catch_up = Some(reply);
+            self.commands.push(Command::Refresh(TaskScope::all(), responder));
         }
     }
 
@@ -181,7 +182,10 @@ impl Observer {
             Event::Samples(batch) => self.store.apply(Delta::Samples(batch), manager_now),
             Event::PastSamples(tasks) => self.store.apply(Delta::PastSamples(tasks), manager_now),
             Event::Drifts(drifts) => self.store.apply(Delta::Drifts(drifts), manager_now),
-            Event::Refreshed(token, _) if self.catch_up == Some(token) => self.catch_up = None,
+            Event::Reply(result) => {
+                result.deliver();
+                self.catch_up.take_if(|reply| reply.take().is_some());
+            }
             other => return Some(Notification::Unhandled(other)),
         }
         None

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use skep_base::backoff::Backoff;
-use skep_cluster::{ContainerId, NodeId};
+use skep_cluster::NodeId;
 use tokio::task::AbortHandle;
 
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
         panics::catch_panic,
     },
     poller::budget::{Budget, Pacer, PollSchedule},
-    protocol::{Event, Token, outbox::EventSender},
+    protocol::{Event, outbox::EventSender},
 };
 
 /// The polling schedule. The interval grows if the list is expensive for the engine.
@@ -109,25 +109,4 @@ async fn list(node: NodeId, engines: NodeEngines, budget: Budget, out: EventSend
         let Ok(()) = out.send(event).await else { return };
         tokio::time::sleep(wait).await;
     }
-}
-
-/// Fetches a container's raw inspect JSON in the background and sends it to the UI.
-pub(crate) fn inspect_container(
-    engines: &NodeEngines,
-    out: &EventSender,
-    token: Token,
-    (node, id): (NodeId, ContainerId),
-) {
-    let engines = engines.clone();
-    let out = out.clone();
-    tokio::spawn(async move {
-        let result = async {
-            let engine = engines.engine(&node).await.map_err(|error| error.reason)?;
-            let body = engine.inspect_container(&id).await.map_err(|e| e.to_string())?;
-            serde_json::from_slice(&body).map_err(|e| e.to_string())
-        };
-        let result =
-            catch_panic(node.short(), result).await.map_err(|e| e.to_string()).and_then(|r| r);
-        let _ = out.send(Event::Raw(token, result.map(Box::new))).await;
-    });
 }

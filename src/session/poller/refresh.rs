@@ -6,12 +6,12 @@ use super::Poller;
 use crate::{
     access::panics::catch_panic,
     connection::{fetch::read_deltas, needs::Needs},
-    protocol::{Event, Token},
+    protocol::Responder,
 };
 
 impl Poller {
     /// Reads the nodes, the specs and `tasks` in the background, and reports when they have been sent.
-    pub fn refresh(&mut self, token: Token, tasks: TaskScope) {
+    pub fn refresh(&mut self, tasks: TaskScope, responder: Responder<Result<(), String>>) {
         let needs = Needs {
             // A list without counts would make every service look changed.
             task_counts: true,
@@ -36,7 +36,7 @@ impl Poller {
                 }
                 Err(error) => Err(error.to_string()),
             };
-            let _ = sender.out.send(Event::Refreshed(token, result)).await;
+            let _ = sender.out.send(responder.reply(result)).await;
         });
     }
 }

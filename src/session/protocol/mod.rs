@@ -1,97 +1,55 @@
-//! Messages between the UI and a session.
+//! Messages between a front end and a session: subscriptions with their updates, and writes with
+//! their outcomes. A read needs no message of its own, because it is a [`Call`].
 
+mod call;
 pub(crate) mod outbox;
+mod reply;
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use serde_json::Value;
 use skep_action::{
-    compose::StackSource,
     execute::Outcome,
     follow::ResolvedOutcome,
     plan::{
-        Approved, ApprovedForward, ApprovedProbes, ApprovedStack, ApprovedSwarmChange, Document,
-        HostShellPlan, ImageFacts, ImageQuery, PastDeploy, Plan, ReadBack, Recording,
-        ResolvedImage, ServiceHistory, ShellPlan, SwarmReport, Target,
-        cleanup::{ApprovedCleanup, RemovalReport, RetainedImages},
+        Approved, ApprovedForward, ApprovedStack, ApprovedSwarmChange, Document, Plan, ReadBack,
+        SwarmReport, Target,
+        cleanup::{ApprovedCleanup, RemovalReport},
         task::ApprovedTaskPlan,
     },
 };
 use skep_cluster::{
-    Container, ContainerId, Delta, Drift, EngineEvent, Entry, Leaderless, NetworkId, NodeId,
-    Period, ProblemOnset, Service, ServiceId, StackRemains, SwarmSettings, TagError, TagList,
-    TaskId, TaskScope, Timestamp,
+    Container, ContainerId, Delta, Drift, EngineEvent, Entry, Leaderless, NodeId, Period,
+    ProblemOnset, ServiceId, StackRemains, TaskId, TaskScope, Timestamp,
     evidence::LogActivity,
     grant::ClusterNo,
-    hosts::{
-        DiskScope, DiskUsage, NodeFacts, NodeQuery, StoredContainer, StoredImage, StoredVolume,
-    },
     logs::SourceError,
-    usage::{PastSamples, Sample, SampleBatch, SampleTarget},
+    usage::{PastSamples, SampleBatch, SampleTarget},
     volumes::Stay,
-    wiring::{SocketCheck, SocketQuery},
 };
-use skep_engine::{DecodedList, JournalKind, LogFrame, TerminalSize, connect::Transport};
+use skep_engine::{DecodedList, JournalKind, LogFrame, connect::Transport};
 use skep_state::{DeployedFiles, Record};
-use skep_triage::{
-    SuppressedProblem,
-    checks::{
-        network_check::NetworkReport,
-        reach::{ReachQuery, ReachReport},
-    },
-    evidence::{BACKGROUND_TIME_LIMIT, Batch, Purpose},
-    facts::errors::WatchedService,
-    facts::errors::{ErrorQuery, ServiceErrors},
-    release::ReleaseRead,
-};
+use skep_triage::{SuppressedProblem, evidence::Batch, facts::errors::WatchedService};
 
+pub use self::{
+    call::Call,
+    reply::{Delivery, Reply, Responder},
+};
 use crate::{
     Collected,
-    access::{
-        nodes::{NodeAccessError, NodeAccessStatus},
-        shell::{ShellError, ShellHandle, ShellIo},
-    },
+    access::nodes::{NodeAccessError, NodeAccessStatus},
     forward::ForwardEvent,
     job::{Job, JobEvent},
     logs::search::{LogSearch, SearchUpdate},
     poller::usage::Usage,
-    stacks::StackRequest,
 };
 
 /// The sequence number of a connection. Messages from older connections are discarded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Generation(pub u64);
 
-/// An ID that matches a response to its request.
+/// Identifies a log view, a search, a forward or a job in the events that it causes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Token(pub u64);
-
-/// The kind of object that a raw document describes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RawKind {
-    Service,
-    Node,
-    Task,
-    Network,
-    /// A secret. The engine never returns its content.
-    Secret,
-    /// A config, including its content.
-    Config,
-}
-
-impl RawKind {
-    /// Returns the API path segment for this kind of object.
-    pub fn path(self) -> &'static str {
-        match self {
-            Self::Service => "services",
-            Self::Node => "nodes",
-            Self::Task => "tasks",
-            Self::Network => "networks",
-            Self::Secret => "secrets",
-            Self::Config => "configs",
-        }
-    }
-}
 
 /// Identifies the task, container or host that produces a log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -138,111 +96,38 @@ pub struct FollowedLog {
     pub alive: bool,
 }
 
-/// A request that concerns the images or volumes on nodes.
-#[derive(Debug)]
-pub enum StorageRequest {
-    /// Lists the images on `nodes`, and those in the spec histories of `services`.
-    /// With a `disk` scope, it also measures the nodes that respond.
-    Images { nodes: Vec<NodeId>, services: Vec<ServiceId>, disk: Option<DiskScope> },
-    /// Measures everything that Docker stores on a node.
-    DiskUsage(NodeId),
-    /// Lists the volumes on `nodes`, and optionally measures them.
-    Volumes { nodes: Vec<NodeId>, with_sizes: bool },
-    /// Like [`Self::Volumes`], but also lists the containers, for a plan that may remove either.
-    Data { nodes: Vec<NodeId>, with_sizes: bool },
-    /// Runs the lookups of a plan.
-    Facts(Box<NodeQuery>),
-    /// Abandons the `Images` or `Data` request with the same token.
-    Cancel,
-    /// Applies a cleanup plan.
-    Apply(Box<ApprovedCleanup>),
-}
-
-/// One of the responses to a [`StorageRequest`].
-#[derive(Debug)]
-pub enum StorageEvent {
-    /// The images that skep's own files refer to. This precedes the images of the nodes.
-    Retained(RetainedImages),
-    /// The images on a node, or the reason that they cannot be listed.
-    Images(NodeId, Result<Vec<StoredImage>, String>),
-    /// The volumes on a node, or the reason that they cannot be listed.
-    Volumes(NodeId, Result<Vec<StoredVolume>, String>),
-    /// The containers on a node, or the reason that they cannot be listed.
-    Containers(NodeId, Result<Vec<StoredContainer>, String>),
-    /// The disk usage of a node, or the reason that it cannot be measured.
-    DiskUsage(NodeId, DiskScope, Result<DiskUsage, String>),
-    /// The results of a plan's lookups. This is the only response to their request.
-    Facts(NodeFacts),
-    /// The outcome of one removal.
-    Removal(RemovalReport),
-    /// There are no more responses to the request.
-    Finished,
-}
-
 /// A command from the UI to a session.
 #[derive(Debug)]
 pub enum Command {
+    /// Calls a method of [`Session`](crate::Session).
+    Call(Call),
     /// Keeps the tasks of these services up to date, because they are visible or being tracked.
     PollServices(Vec<ServiceId>),
     /// Reads the nodes, the specs and these tasks again, ahead of the regular polling. The updates
-    /// precede the [`Event::Refreshed`].
-    Refresh(Token, TaskScope),
-    /// Fetches these documents for planning.
-    Documents(Token, Vec<Target>),
-    /// Looks up the manifest of an image and the login for its registry.
-    ResolveImage(Token, String),
-    /// Reads what tags point to, and which images the containers on nodes run.
-    CheckTags(Token, ImageQuery),
-    /// Lists the tags of a repository in its registry.
-    ListTags(Token, String),
-    /// Reads the settings of the Swarm itself.
-    ReadSwarm,
+    /// precede the reply.
+    Refresh(TaskScope, Responder<Result<(), String>>),
     /// Rotates a join token or unlocks a manager.
     ChangeSwarm(Box<ApprovedSwarmChange>),
-    /// Fetches a service and its earlier specs for planning.
-    Versions(Token, ServiceId),
-    /// Lists the past deploys to which the stacks of these services can be rolled back.
-    PastDeploys(Token, Vec<Arc<Service>>),
     /// Reads these objects back because the outcome of a write to them is unknown.
-    ReadBack(Token, Vec<Target>),
-    /// Fetches a raw document for display.
-    Raw(Token, RawKind, String),
-    /// Reads the objects of these stacks for an export.
-    ReadStacks(Token, Vec<String>),
+    ReadBack(Vec<Target>),
+    /// Reads the object that the next write of a drain or a rebalance changes.
+    ReadForMaintenance(Target),
     /// Records the actual outcome of a write whose outcome was unknown.
     RecordOutcome(Box<ResolvedOutcome>),
     /// Applies a plan.
     Apply(Approved<Plan>),
     /// Applies a stack deploy.
     Deploy(Box<ApprovedStack>),
-    /// Records the input for a stack plan. Only one recording runs at a time.
-    RecordStack(Token, StackRequest),
+    /// Applies a cleanup plan, and reports each removal. Dropping the reply doesn't stop it.
+    CleanUp(Box<ApprovedCleanup>, Responder<RemovalReport>),
     /// Reads what is left of the stack with this name after its removal.
     StackRemains(String),
-    /// Cancels the current recording.
-    StopRecording,
-    /// Lists a directory for path completion.
-    ListDirectory(Token, PathBuf),
     /// Reloads the files that each stack was last deployed from, in case another process deployed.
     DeployedFiles,
-    /// Lists or removes images or volumes on nodes.
-    Storage(Token, StorageRequest),
-    /// Checks an overlay network, after running the approved probes if there are any.
-    CheckNetwork(Token, NetworkId, Option<Box<ApprovedProbes>>),
-    /// Traces a connection or a request.
-    Reach(Token, Box<ReachQuery>),
-    /// Reads the listening sockets of tasks. With `waits`, a new task gets time to open its ports.
-    ReadSockets { token: Token, queries: Vec<SocketQuery>, waits: bool },
-    /// Starts an approved shell.
-    Shell(Token, Box<Approved<ShellPlan>>, ShellIo),
-    /// Starts an approved shell on a node's host. The response is an [`Event::Shell`].
-    HostShell(Token, Approved<HostShellPlan>, TerminalSize),
     /// Starts a port forward.
     Forward(Token, Box<ApprovedForward>),
     /// Stops a port forward and closes its connections.
     StopForward(Token),
-    /// Reads the TCP ports that a container on a node exposes.
-    ExposedPorts(Token, NodeId, Arc<str>),
     /// Runs a job in the background. The receiver signals that the user has canceled the job.
     /// Without a receiver, the job is only prepared, because its output needs the terminal.
     Job(Token, Box<ApprovedTaskPlan>, Option<tokio::sync::watch::Receiver<bool>>),
@@ -255,10 +140,6 @@ pub enum Command {
     /// Replaces the set of log searches. A search whose token is already known is
     /// not started again.
     SearchLogs(Vec<(Token, LogSearch)>),
-    /// Groups the errors in the logs of services. Each query gets its own [`Event::Errors`].
-    ReadErrors(Token, Vec<ErrorQuery>, Purpose),
-    /// Abandons the remaining queries of a [`Self::ReadErrors`].
-    StopReadingErrors(Token),
     /// Collects evidence for the rules within a time limit.
     /// Each request gets an [`Event::Evidence`].
     Collect(Batch),
@@ -279,10 +160,6 @@ pub enum Command {
     Containers(Option<NodeId>),
     /// Replaces the tasks whose usage is sampled, most important first.
     Sample(Vec<SampleTarget>),
-    /// Samples the running containers of a node that belong to no task, once.
-    SampleOtherContainers(NodeId),
-    /// Fetches the raw document of a container for display.
-    ContainerDocument(Token, NodeId, ContainerId),
     /// Sets whether the cluster is off screen, where a failed task doesn't speed up polling.
     Background(bool),
     /// Signals that the user is active.
@@ -295,23 +172,6 @@ pub enum Command {
     LogIn(NodeId),
     /// Reconnects immediately instead of waiting for the backoff.
     Retry,
-}
-
-impl Command {
-    /// Returns the command that performs `read`. Logs and sockets are returned with `token`.
-    pub fn read_for_release(read: ReleaseRead, token: Token) -> Self {
-        match read {
-            ReleaseRead::Sites(requests) => Self::Collect(Batch {
-                requests,
-                time_limit: BACKGROUND_TIME_LIMIT,
-                purpose: Purpose::Request,
-            }),
-            ReleaseRead::AccessLogs(queries) | ReleaseRead::Errors(queries) => {
-                Self::ReadErrors(token, queries, Purpose::Request)
-            }
-            ReleaseRead::Sockets(queries) => Self::ReadSockets { token, queries, waits: false },
-        }
-    }
 }
 
 /// The state of the connection to a cluster.
@@ -409,6 +269,8 @@ pub struct ManagerStatus {
 /// An event from a session to the UI.
 #[derive(Debug)]
 pub enum Event {
+    /// A result for a [`Reply`].
+    Reply(Delivery),
     /// The connection state changed.
     Connection(Generation, ConnectionStatus),
     /// The state of the managers changed.
@@ -431,60 +293,24 @@ pub enum Event {
     Containers(NodeId, Box<Result<DecodedList<Container>, NodeAccessError>>),
     /// Usage samples from one source, or the reason that it has none.
     Samples(SampleBatch),
-    /// The response to [`Command::SampleOtherContainers`], unless the node can't be read.
-    OtherContainers(NodeId, Option<Vec<(Arc<str>, Sample)>>),
     /// The last hour of tasks that have just been sampled.
     PastSamples(Vec<PastSamples>),
     /// The requested report of the load that watching causes.
     Usage(Box<Usage>),
-    /// The response to [`Command::Refresh`].
-    Refreshed(Token, Result<(), String>),
-    /// The requested documents.
-    Documents(Token, Result<Vec<Document>, String>),
-    /// The response to [`Command::ResolveImage`].
-    ImageResolved(Token, Box<ResolvedImage>),
-    /// The response to [`Command::CheckTags`].
-    TagsChecked(Token, Result<Box<ImageFacts>, String>),
-    /// The response to [`Command::ListTags`].
-    TagsListed(Token, Result<TagList, TagError>),
-    /// The settings of the Swarm itself.
-    Swarm(Result<Box<SwarmSettings>, String>),
     /// The result of [`Command::ChangeSwarm`].
     SwarmChanged(Box<SwarmReport>),
-    /// A service and its earlier specs.
-    Versions(Token, Result<Box<ServiceHistory>, String>),
-    /// The deploys to which a stack can be rolled back, newest first.
-    PastDeploys(Token, Result<Vec<PastDeploy>, String>),
-    /// The recording for a stack plan, or the Docker CLI's error message.
-    StackRecorded(Token, Result<Box<Recording>, String>),
     /// The response to [`Command::StackRemains`], with the name of the stack.
     StackRemains(String, Result<StackRemains, String>),
-    /// The entries of a directory, with a slash after subdirectories. Empty if it is unreadable.
-    Directory(Token, Vec<String>),
     /// The stored list of files that each stack was last deployed from.
     DeployedFiles(Vec<DeployedFiles>),
     /// The stacks that have drifted from their last deploy.
     Drifts(Vec<Drift>),
     /// The objects that were read back after a write.
-    ReadBack(Token, Vec<(Target, ReadBack)>),
-    /// The objects of the requested stacks.
-    Stacks(Token, Result<Vec<StackSource>, String>),
-    /// The requested raw document.
-    Raw(Token, Result<Box<Value>, String>),
-    /// A response to a request for images, volumes or their removal.
-    Storage(Token, Box<StorageEvent>),
-    /// The result of a network check.
-    NetworkChecked(Token, Result<Box<NetworkReport>, String>),
-    /// The response to [`Command::Reach`].
-    Reached(Token, Result<ReachReport, String>),
-    /// The response to [`Command::ReadSockets`].
-    Sockets(Token, Vec<SocketCheck>),
-    /// The result of starting a shell.
-    Shell(Token, Box<Result<ShellHandle, ShellError>>),
+    ReadBack(Vec<(Target, ReadBack)>),
+    /// The response to [`Command::ReadForMaintenance`], unless the object can't be read.
+    MaintenanceDocument(Option<Box<Document>>),
     /// A message from a port forward.
     Forward(Token, ForwardEvent),
-    /// The response to [`Command::ExposedPorts`].
-    ExposedPorts(Token, Vec<u16>),
     /// A job that starts once it has the terminal.
     JobReady(Box<Job>),
     Job(Token, JobEvent),
@@ -505,8 +331,6 @@ pub enum Event {
     OlderLines(Token, LogSourceId, Vec<LogFrame>),
     /// An update on the search of one log.
     LogSearch(Token, LogSourceId, SearchUpdate),
-    /// One of the responses to [`Command::ReadErrors`].
-    Errors(Token, Box<ServiceErrors>),
     /// One of the responses to [`Command::Collect`].
     Evidence(Box<Collected>),
     /// What has arrived in the logs of [`Command::WatchLogs`].

@@ -32,6 +32,12 @@ impl EventSender {
         self.sender.send(SessionEvent::Cluster(self.cluster_no, event)).await.map_err(|_| UiClosed)
     }
 
+    /// Awaits `event` in the background, and then sends it.
+    pub fn spawn(&self, event: impl Future<Output = Event> + Send + 'static) {
+        let out = self.clone();
+        tokio::spawn(async move { out.send(event.await).await });
+    }
+
     /// Returns the number of queued events across all clusters.
     pub fn queued(&self) -> usize {
         self.sender.max_capacity() - self.sender.capacity()

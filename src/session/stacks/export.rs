@@ -8,11 +8,7 @@ use skep_action::{compose::StackSource, plan::name_of, spec::StackObject};
 use skep_cluster::{STACK_LABEL, spec::select};
 use skep_engine::Engine;
 
-use crate::{
-    access::panics::catch_panic,
-    protocol::{Event, Token, outbox::EventSender},
-    stacks::RecordError,
-};
+use crate::stacks::RecordError;
 
 /// The number of networks or configs that are read at once.
 const MAX_CONCURRENT_READS: usize = 4;
@@ -57,22 +53,4 @@ async fn read_each(
     });
     let objects: Vec<_> = reads.buffered(MAX_CONCURRENT_READS).collect().await;
     objects.into_iter().flatten().collect()
-}
-
-/// Reads `stacks` in the background and sends them as an event.
-pub(crate) fn fetch_stacks(engine: &Engine, out: &EventSender, token: Token, stacks: Vec<String>) {
-    let engine = engine.clone();
-    let out = out.clone();
-    tokio::spawn(async move {
-        let read = async {
-            let mut sources = Vec::new();
-            for stack in &stacks {
-                sources.push(read_stack(&engine, stack).await?);
-            }
-            Ok::<_, RecordError>(sources)
-        };
-        let result = catch_panic(&engine.endpoint().to_string(), read).await;
-        let result = result.unwrap_or_else(|panic| Err(panic.into()));
-        let _ = out.send(Event::Stacks(token, result.map_err(|error| error.to_string()))).await;
-    });
 }

@@ -16,15 +16,14 @@ use skep_action::{
     },
     spec::StackObject,
 };
-use skep_base::{sort::SharedSort, text::shell_quote};
+use skep_base::text::shell_quote;
 use skep_cluster::{Delta, Drift, STACK_LABEL, Service, ServiceFilter, Store};
 use skep_engine::{Engine, EngineError};
 use skep_state::{DeployedFiles, SpecHistory};
-use tokio::task::{JoinError, JoinSet};
+use tokio::task::JoinError;
 
 use crate::{
-    access::{clock::wall_clock, panics::catch_panic},
-    protocol::{Event, Token, outbox::EventSender},
+    access::clock::wall_clock,
     stacks::{
         content::{RecordContentError, record_content},
         drift::compare_with_deploys,
@@ -315,71 +314,4 @@ async fn record_policy_restore(
         _ => None,
     });
     Ok(Recording::restore_policies(stack, existing.collect()))
-}
-
-/// Reads what is left of a removed stack in the background, and sends the result as an event.
-pub(crate) fn read_remains(engine: &Engine, out: &EventSender, stack: String) {
-    let engine = engine.clone();
-    let out = out.clone();
-    tokio::spawn(async move {
-        let read = catch_panic(&engine.endpoint().to_string(), engine.stack_remains(&stack)).await;
-        let remains = read.and_then(|read| read).map_err(|error| error.to_string());
-        let _ = out.send(Event::StackRemains(stack, remains)).await;
-    });
-}
-
-/// Maximum number of directory entries to offer as completions.
-const MAX_DIR_ENTRIES: usize = 10_000;
-
-/// Lists a local directory in the background and sends the names as an event.
-pub(super) fn list_dir(out: &EventSender, token: Token, dir: PathBuf) {
-    let out = out.clone();
-    tokio::spawn(async move {
-        let listed = tokio::task::spawn_blocking(move || {
-            let files =
-                std::fs::read_dir(dir).into_iter().flatten().flatten().take(MAX_DIR_ENTRIES);
-            let name = |file: std::fs::DirEntry| {
-                // `Path::is_dir` follows symlinks, so links to directories get a slash too.
-                let slash = if file.path().is_dir() { "/" } else { "" };
-                Some(format!("{}{slash}", file.file_name().to_str()?))
-            };
-            let mut names: Vec<String> = files.filter_map(name).collect();
-            names.shared_sort();
-            names
-        });
-        let _ = out.send(Event::Directory(token, listed.await.unwrap_or_default())).await;
-    });
-}
-
-/// Runs one recording at a time. Starting another one or stopping kills the running Docker CLI.
-#[derive(Default)]
-pub(super) struct StackRecorder(JoinSet<()>);
-
-impl StackRecorder {
-    /// Starts a recording in the background and sends the result as an event.
-    pub fn start(
-        &mut self,
-        engine: &Engine,
-        (versions, swarm): (SpecHistory, String),
-        out: &EventSender,
-        token: Token,
-        request: StackRequest,
-    ) {
-        self.stop();
-        let engine = engine.clone();
-        let out = out.clone();
-        self.0.spawn(async move {
-            let endpoint = engine.endpoint().to_string();
-            let record = request.record_with_history(&engine, versions, swarm, None);
-            let recorded =
-                catch_panic(&endpoint, record).await.unwrap_or_else(|panic| Err(panic.into()));
-            let recorded = recorded.map(Box::new).map_err(|error| error.to_string());
-            let _ = out.send(Event::StackRecorded(token, recorded)).await;
-        });
-    }
-
-    /// Cancels the recording in progress, if any.
-    pub fn stop(&mut self) {
-        self.0 = JoinSet::new();
-    }
 }

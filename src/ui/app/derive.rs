@@ -62,6 +62,8 @@ impl App {
 
     /// Recomputes a cluster's derived state: findings, table rows and session requests.
     pub(super) fn derive_cluster(&mut self, index: usize, now: Timestamp) {
+        self.workspace(index).receive();
+
         let is_shown = self.visible_cluster() == Some(index);
         let is_on_wall = self.multi_cluster.active == Some(MultiClusterView::Wall);
 

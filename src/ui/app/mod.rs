@@ -208,8 +208,7 @@ impl App {
                 for cluster in &mut self.clusters {
                     cluster.set_now(now);
                     cluster.needs_refresh = true;
-                    let token = cluster.new_token();
-                    cluster.model.observer.catch_up(token);
+                    cluster.model.observer.catch_up();
                 }
             }
             Msg::Tick => return self.tick(now),

@@ -4,17 +4,17 @@ use std::sync::Arc;
 
 use skep_action::plan::cleanup::{ApprovedCleanup, CleanupPlan, CleanupProgress};
 use skep_base::{sort::SharedSort, text::pluralize};
-use skep_cluster::{ContainerId, NodeId, Subject, hosts::DiskScope};
-use skep_session::{Command, StorageEvent, StorageRequest, Token};
+use skep_cluster::{ContainerId, NodeId, Subject};
+use skep_session::{Command, Reply, Session, StorageEvent};
 
 use crate::{
-    operate::{Operator, pending::PendingOperation},
+    operate::Operator,
     popup::{
-        Popup,
+        Popup, Waiting,
         prune_marks::PruneMarks,
         review::{CleanupReview, PruneRequest, PruneReview},
     },
-    state::{operations::CleanupOperation, storage::DiskMeasurement},
+    state::{cluster::Cluster, operations::CleanupOperation, storage::DiskMeasurement},
 };
 
 impl Operator<'_> {
@@ -40,9 +40,11 @@ impl Operator<'_> {
         let nodes = request.nodes.clone();
         let scope = request.options.disk_scope();
         let description = format!("the images on {}", pluralize(nodes.len(), "node", "nodes"));
-        let token = self.wait("Reading", description, PendingOperation::Prune(request));
         self.cluster.model.storage.prune_usage.clear();
-        self.cluster.request_images(token, nodes, Some(scope));
+        let images = self.cluster.list_images(nodes, Some(scope));
+        self.wait_for_storage(Waiting::new("Reading", description), images, |operator| {
+            operator.open_prune_plan(request);
+        });
     }
 
     /// Measures the volumes and containers of the nodes that have responded, and then lists them.
@@ -50,22 +52,42 @@ impl Operator<'_> {
         let mut nodes = request.nodes.clone();
         nodes.retain(|node| self.cluster.model.storage.images.on(node).is_some());
         let description = format!("the volumes on {}", pluralize(nodes.len(), "node", "nodes"));
-        let token = self.wait("Measuring", description, PendingOperation::MarkForPrune(request));
-        self.request_data(token, nodes, true);
+        let data = self.cluster.stream(Session::volumes_and_containers, (nodes, true));
+        self.wait_for_storage(Waiting::new("Measuring", description), data, |operator| {
+            let marks = PruneMarks::new(request, operator.cluster);
+            operator.popups.push(Popup::PruneMarks(Box::new(marks)));
+        });
     }
 
-    fn request_data(&mut self, token: Token, nodes: Vec<NodeId>, with_sizes: bool) {
-        self.cluster
-            .send_command(Command::Storage(token, StorageRequest::Data { nodes, with_sizes }));
+    /// Stores the results of `reply`, and continues with `then` after the last one.
+    fn wait_for_storage(
+        &mut self,
+        indicator: Waiting,
+        mut reply: Reply<StorageEvent>,
+        then: impl FnOnce(&mut Operator<'_>) + Send + 'static,
+    ) {
+        let poll = move |cluster: &mut Cluster| {
+            cluster.receive_storage(&mut reply);
+            reply.has_ended().then_some(())
+        };
+        self.wait_until(indicator, poll, |operator, ()| then(operator));
     }
 
     /// Reads a container again, and then plans its removal.
     pub(crate) fn remove_container(&mut self, node: &NodeId, id: &ContainerId) {
-        if self.can_start_cleanup() {
-            let next = PendingOperation::RemoveContainer(node.clone(), id.clone());
-            let token = self.wait("Measuring", "the container".to_owned(), next);
-            self.request_data(token, vec![node.clone()], false);
+        if !self.can_start_cleanup() {
+            return;
         }
+        let node = node.clone();
+        let id = id.clone();
+        let data =
+            self.cluster.stream(Session::volumes_and_containers, (vec![node.clone()], false));
+        self.wait_for_storage(Waiting::new("Measuring", "the container"), data, move |operator| {
+            match operator.plan_container_removal(&node, &id) {
+                Ok(plan) => operator.review(CleanupReview::new(plan), None),
+                Err(reason) => operator.cluster.show_sticky_toast(reason),
+            }
+        });
     }
 
     /// Plans the removal of the selected volume from one of the nodes that have it.
@@ -87,9 +109,11 @@ impl Operator<'_> {
         if !self.can_start_cleanup() {
             return;
         }
-        let next = PendingOperation::RemoveVolume(name.clone(), nodes.clone());
-        let token = self.wait("Reading", format!("the volume {name}"), next);
-        self.request_data(token, nodes, false);
+        let indicator = Waiting::new("Reading", format!("the volume {name}"));
+        let data = self.cluster.stream(Session::volumes_and_containers, (nodes.clone(), false));
+        self.wait_for_storage(indicator, data, move |operator| {
+            operator.open_volume_plans(&name, &nodes);
+        });
     }
 
     /// Returns true if a cleanup may be planned. Otherwise, shows the one that is in progress or
@@ -104,54 +128,6 @@ impl Operator<'_> {
             self.popups.push(Popup::Cleanup(Box::default()));
         }
         !is_running
-    }
-
-    /// Handles one response to a request for images, volumes or a cleanup.
-    pub(crate) fn handle_storage_event(&mut self, token: Token, event: StorageEvent) {
-        match event {
-            StorageEvent::Retained(retained) => self.cluster.model.storage.set_retained(retained),
-            StorageEvent::Images(node, images) => {
-                self.cluster.model.storage.set_images(node, images)
-            }
-            StorageEvent::Volumes(node, volumes) => {
-                self.cluster.model.storage.set_volumes(node, volumes);
-            }
-            StorageEvent::Containers(node, containers) => {
-                self.cluster.model.storage.containers.insert(node, containers);
-            }
-            StorageEvent::DiskUsage(node, DiskScope::Full, usage) => {
-                let measurement =
-                    DiskMeasurement::Finished(usage.map(Box::new), self.cluster.manager_now());
-                self.cluster.model.storage.disk_measurements.insert(node, measurement);
-            }
-            StorageEvent::DiskUsage(node, _, usage) => {
-                self.cluster.model.storage.prune_usage.insert(node, usage);
-            }
-            StorageEvent::Facts(facts) => self.handle_node_facts(token, facts),
-            StorageEvent::Removal(report) => {
-                let cleanup = self.cluster.operations.cleanup.as_mut();
-                if let Some(cleanup) = cleanup.filter(|cleanup| cleanup.token == token) {
-                    cleanup.progress.record(report);
-                }
-            }
-            StorageEvent::Finished => match self.finish_waiting(token) {
-                Some(PendingOperation::Prune(request)) => self.open_prune_plan(request),
-                Some(PendingOperation::MarkForPrune(request)) => {
-                    let marks = PruneMarks::new(request, self.cluster);
-                    self.popups.push(Popup::PruneMarks(Box::new(marks)));
-                }
-                Some(PendingOperation::RemoveContainer(node, id)) => {
-                    match self.plan_container_removal(&node, &id) {
-                        Ok(plan) => self.review(CleanupReview::new(plan), None),
-                        Err(reason) => self.cluster.show_sticky_toast(reason),
-                    }
-                }
-                Some(PendingOperation::RemoveVolume(name, nodes)) => {
-                    self.open_volume_plans(&name, &nodes);
-                }
-                _ => self.report_cleanup(token),
-            },
-        }
     }
 
     fn open_prune_plan(&mut self, request: PruneRequest) {
@@ -214,20 +190,28 @@ impl Operator<'_> {
 
     /// Sends an approved cleanup and shows its progress.
     pub(crate) fn start_cleanup(&mut self, approved: ApprovedCleanup) {
-        let token = self.cluster.new_token();
+        let (responder, reports) = Reply::channel();
         let progress = CleanupProgress::new(approved.plan());
         let title = approved.plan().title.clone();
-        self.cluster.operations.cleanup = Some(CleanupOperation { token, title, progress });
-        let request = StorageRequest::Apply(Box::new(approved));
-        self.cluster.send_command(Command::Storage(token, request));
+        self.cluster.operations.cleanup = Some(CleanupOperation { title, progress, reports });
+        self.cluster.send_command(Command::CleanUp(Box::new(approved), responder));
         self.popups.push(Popup::Cleanup(Box::default()));
     }
 
-    /// Reports the result of the cleanup that was sent with `token`, if there is one.
-    fn report_cleanup(&mut self, token: Token) {
-        let cleanup = self.cluster.operations.cleanup.as_ref();
-        let Some(cleanup) = cleanup.filter(|cleanup| cleanup.token == token) else { return };
-        let progress = cleanup.progress.clone();
+    /// Records the progress of the cleanup, and reports its result after the last removal.
+    pub(super) fn receive_removals(&mut self) {
+        let cleanup = self.cluster.operations.cleanup.as_mut();
+        let Some(cleanup) = cleanup.filter(|cleanup| !cleanup.reports.has_ended()) else { return };
+        while let Some(report) = cleanup.reports.take() {
+            cleanup.progress.record(report);
+        }
+        if cleanup.reports.has_ended() {
+            let progress = cleanup.progress.clone();
+            self.report_cleanup(&progress);
+        }
+    }
+
+    fn report_cleanup(&mut self, progress: &CleanupProgress) {
         let storage = &mut self.cluster.model.storage;
         storage.expire();
         storage

@@ -5,10 +5,9 @@ use skep_action::{
     spec::StackObject,
 };
 use skep_cluster::Subject;
-use skep_session::Command;
 
 use crate::{
-    operate::{Operator, pending::PendingOperation},
+    operate::Operator,
     popup::{ContentPrompt, Popup},
     state::effect::Effect,
 };
@@ -36,19 +35,19 @@ impl Operator<'_> {
                 self.popups.push(Popup::Content(Box::new(prompt)));
             }
             [Subject::Config(id)] => {
-                let next = PendingOperation::RotateConfig { opens_editor };
-                let token = self.wait("Reading", "the config".into(), next);
                 // Editing a replaced version would silently undo the changes made since.
                 let id = config_in_use(id, self.cluster.model.live());
                 let target = Target::Object(StackObject::Config, id.to_string());
-                self.cluster.send_command(Command::Documents(token, vec![target]));
+                self.read_document("the config".into(), target, move |operator, config| {
+                    operator.rotate_config(&config, opens_editor);
+                });
             }
             _ => self.cluster.show_toast(SINGLE_OBJECT_HINT),
         }
     }
 
     /// Prompts for the new content of a config that has just been read.
-    pub(super) fn rotate_config(&mut self, config: &Document, opens_editor: bool) {
+    fn rotate_config(&mut self, config: &Document, opens_editor: bool) {
         let text = Content::from_spec(&config.spec).and_then(|data| String::from_utf8(data.0).ok());
         let current = text.as_deref().unwrap_or_default();
         let mut prompt = ContentPrompt::rotate(ContentKind::Config, &config.name, current);

@@ -3,11 +3,10 @@
 use serde_json::Value;
 use skep_action::plan::{Document, Draft, Target, Targets};
 use skep_cluster::{ServiceId, Subject};
-use skep_session::Command;
 
 use crate::{
     actions::ActionKind,
-    operate::{Operator, pending::PendingOperation},
+    operate::Operator,
     popup::{
         Editor, NewServiceMenu, Popup, ServiceForm, form::FormPurpose, service_menu::ServiceMenu,
     },
@@ -28,7 +27,9 @@ impl Operator<'_> {
     /// Opens the form if `act` is `Form`, and the YAML editor otherwise. If the selection has
     /// several services, a menu lets the user choose one.
     pub(crate) fn edit(&mut self, selection: &[Subject], act: ActionKind) {
-        let Some(targets) = self.targets(selection, Targets::Services) else { return };
+        if self.targets(selection, Targets::Services).is_none() {
+            return;
+        }
         let services = services_in(selection, self.cluster.model.store());
         match &services[..] {
             [_, _, ..] => {
@@ -38,11 +39,11 @@ impl Operator<'_> {
             [service] if act == ActionKind::Form => {
                 self.read_for_form(service.clone(), FormPurpose::Edit { typed_image: None });
             }
-            _ => {
-                let description = format!("the spec of {}", self.cluster.targets_label(&targets));
-                let token = self.wait("Reading", description, PendingOperation::Edit);
-                self.cluster.send_command(Command::Documents(token, targets));
-            }
+            [service] => self.read_spec(service.clone(), |operator, document| {
+                let editor = Editor::new(document, operator.cluster.model.live());
+                operator.popups.push(Popup::Editor(Box::new(editor)));
+            }),
+            [] => {}
         }
     }
 
@@ -53,9 +54,16 @@ impl Operator<'_> {
 
     /// Fetches the current spec of `service`, then opens the form on it.
     pub(crate) fn read_for_form(&mut self, service: ServiceId, purpose: FormPurpose) {
+        self.read_spec(service, |operator, document| operator.open_form(document, purpose));
+    }
+
+    fn read_spec(
+        &mut self,
+        service: ServiceId,
+        then: impl FnOnce(&mut Operator<'_>, Document) + Send + 'static,
+    ) {
         let description = format!("the spec of {}", self.cluster.service_name(&service));
-        let token = self.wait("Reading", description, PendingOperation::Form(purpose));
-        self.cluster.send_command(Command::Documents(token, vec![Target::Service(service)]));
+        self.read_document(description, Target::Service(service), then);
     }
 
     pub(crate) fn open_form(&mut self, document: Document, purpose: FormPurpose) {

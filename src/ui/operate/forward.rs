@@ -3,7 +3,7 @@
 use skep_action::plan::{ApprovedForward, ForwardPlan};
 use skep_cluster::Subject;
 use skep_session::{
-    Command, Token,
+    Command, Session, Token,
     forward::{ForwardEvent, ForwardTraffic},
 };
 
@@ -20,7 +20,6 @@ impl Operator<'_> {
             Ok(target) => target,
             Err(reason) => return self.cluster.show_toast(reason),
         };
-        let token = self.cluster.new_token();
         let store = self.cluster.model.live();
         // The manager's own node needs no login.
         let running = store.tasks_of(&target.service).filter(|task| store.is_running(task));
@@ -28,18 +27,11 @@ impl Operator<'_> {
             .filter_map(|task| task.node.clone().zip(task.container.clone()))
             .min_by_key(|(node, _)| node.as_str() != &*store.info().manager_id);
         let ports = target.published_ports(store);
-        self.popups.push(Popup::Forward(ForwardPrompt::new(token, target, ports)));
-        if let Some((node, container)) = container {
-            self.cluster.send_command(Command::ExposedPorts(token, node, container));
+        let mut prompt = ForwardPrompt::new(target, ports);
+        if let Some(container) = container {
+            prompt.exposed = self.cluster.call(Session::exposed_ports, container);
         }
-    }
-
-    pub(crate) fn handle_exposed_ports(&mut self, token: Token, ports: Vec<u16>) {
-        if let Some(Popup::Forward(prompt)) = self.popups.last_mut()
-            && prompt.token == token
-        {
-            prompt.offer(ports);
-        }
+        self.popups.push(Popup::Forward(prompt));
     }
 
     /// Starts a forward. In production, it is confirmed first.

@@ -4,7 +4,7 @@
 use skep_action::{plan::Target, spec::registry_name};
 use skep_cluster::TaskScope;
 use skep_session::{
-    Command, Event, StackRequest, StorageRequest, Token,
+    Command, Event, Reply, Session, StackRequest,
     lifecycle::{
         Approval, Attendance, Operation, OperationError, Proposal, Read, Reading, Request,
         Revision, State, join_reasons,
@@ -12,12 +12,8 @@ use skep_session::{
 };
 
 use crate::{
-    operate::{
-        MAX_REASONS, Operator,
-        maintenance::STEP_TIMEOUT,
-        pending::{Deferred, PendingOperation},
-    },
-    popup::{Popup, review::OperationReview},
+    operate::{MAX_REASONS, Operator, maintenance::STEP_TIMEOUT, pending::Step},
+    popup::{Popup, WaitGuard, Waiting, review::OperationReview},
 };
 
 impl Operator<'_> {
@@ -37,7 +33,7 @@ impl Operator<'_> {
             // The polled store is good enough for a plan, but not for the check before a write.
             State::Reading(Read::Cluster) if review.operation.is_confirmed() => {
                 let subjects = review.operation.subjects(self.cluster.model.live());
-                self.refresh(subjects, PendingOperation::Operation(review.into()));
+                self.refresh(subjects, |operator| operator.check_again(review));
             }
             State::Reading(Read::Cluster) if self.cluster.model.live().is_loaded() => {
                 return self.provide(review, Reading::Cluster);
@@ -58,40 +54,38 @@ impl Operator<'_> {
         self.resume(review)
     }
 
-    /// Passes `reading` to the operation that waits for `token`, unless the user has canceled it.
-    pub(crate) fn handle_reading(&mut self, token: Token, reading: Reading) {
-        if let Some(PendingOperation::Operation(review)) = self.finish_waiting(token) {
-            self.provide(*review, reading);
-        }
-    }
-
     /// Has the session read what a confirmed plan depends on, including the tasks of `subjects`.
-    pub(super) fn refresh(&mut self, subjects: TaskScope, next: PendingOperation) {
-        let token = self.wait("Checking", "the plan against the current state".to_owned(), next);
-        self.pending.typed_ahead = Some((token, Vec::new()));
-        self.cluster.send_command(Command::Refresh(token, subjects));
+    /// `check` then returns true if it has started the plan.
+    pub(super) fn refresh(
+        &mut self,
+        subjects: TaskScope,
+        check: impl FnOnce(&mut Operator<'_>) -> bool + Send + 'static,
+    ) {
+        let (responder, refreshed) = Reply::channel();
+        self.cluster.send_command(Command::Refresh(subjects, responder));
+        let mut indicator = Waiting::new("Checking", "the plan against the current state");
+        indicator.held_keys = Some(Vec::new());
+
+        self.wait(indicator, refreshed, |operator, result| {
+            // The keys apply only after a start, so that none of them can answer a new plan.
+            let keys = operator.pending.typed_ahead.take();
+            if let Err(reason) = result {
+                operator.show_error(format!("Nothing was sent: {reason}"), true);
+            } else if check(operator) {
+                operator.pending.typed_ahead = keys;
+            }
+        });
     }
 
-    /// Checks the confirmed plan that waits for `token`. Returns true if that has started it.
-    pub(crate) fn handle_refreshed(&mut self, token: Token, result: Result<(), String>) -> bool {
-        match (self.finish_waiting(token), result) {
-            (None, _) => false,
-            (Some(_), Err(reason)) => {
-                self.show_error(format!("Nothing was sent: {reason}"), true);
-                false
-            }
-            (Some(PendingOperation::Operation(mut review)), Ok(())) => {
-                review.operation.provide(Reading::Cluster, self.cluster.situation());
-                match review.operation.state() {
-                    // The tasks are still loading, so another refresh would not help.
-                    State::Reading(Read::Cluster) => self.request_read(Read::Cluster, *review),
-                    _ => return self.resume(*review),
-                }
-                false
-            }
-            (Some(PendingOperation::Task(confirmed)), Ok(())) => self.check_task(*confirmed),
-            (Some(_), Ok(())) => false,
+    /// Checks a confirmed plan against the refreshed state. Returns true if that has started it.
+    fn check_again(&mut self, mut review: OperationReview) -> bool {
+        review.operation.provide(Reading::Cluster, self.cluster.situation());
+        if matches!(review.operation.state(), State::Reading(Read::Cluster)) {
+            // The tasks are still loading, so another refresh would not help.
+            self.request_read(Read::Cluster, review);
+            return false;
         }
+        self.resume(review)
     }
 
     /// Passes a response to the runner.
@@ -114,52 +108,51 @@ impl Operator<'_> {
     }
 
     fn request_read(&mut self, read: Read, review: OperationReview) {
+        match read {
+            Read::Cluster => self.wait_for_tasks(|operator| {
+                operator.provide(review, Reading::Cluster);
+            }),
+            Read::Recording(request) => self.record_stack(request, review),
+            Read::Documents(targets) => self.read_documents(targets, review),
+            Read::History(service) => {
+                let description = format!("roll back {}", self.cluster.service_name(&service));
+                let history = self.cluster.call(Session::versions, service);
+                self.wait(Waiting::new("Reading", description), history, |operator, history| {
+                    operator.provide(review, history.map(Reading::History).into());
+                });
+            }
+            Read::Image { image, .. } => {
+                let description = format!("the image in {}", registry_name(&image));
+                let resolved = self.cluster.call(Session::resolve_image, image);
+                self.wait(Waiting::new("Resolving", description), resolved, |operator, image| {
+                    operator.provide(review, Reading::Image(image));
+                });
+            }
+            Read::NodeFacts(query) => self.look_up(*query, |operator| {
+                operator.provide(review, Reading::NodeFacts);
+            }),
+        }
+    }
+
+    fn read_documents(&mut self, targets: Vec<Target>, review: OperationReview) {
         let verb = match review.operation.requested_change() {
             Some((change, _)) => change.verb(),
             None => "the spec of",
         };
-        let pending = |review: OperationReview| PendingOperation::Operation(review.into());
-
-        let command = match read {
-            Read::Cluster => return self.wait_for_tasks(Deferred::Operation(review.into())),
-            Read::Recording(request) => return self.record_stack(request, review),
-            Read::Documents(targets) => {
-                let description = format!("{verb} {}", self.cluster.targets_label(&targets));
-                return self.read_documents(targets, description, review);
-            }
-            Read::History(service) => {
-                let description = format!("roll back {}", self.cluster.service_name(&service));
-                Command::Versions(self.wait("Reading", description, pending(review)), service)
-            }
-            Read::Image { image, .. } => {
-                let description = format!("the image in {}", registry_name(&image));
-                Command::ResolveImage(self.wait("Resolving", description, pending(review)), image)
-            }
-            Read::NodeFacts(query) => {
-                let token = self.wait("Checking", super::describe_lookups(&query), pending(review));
-                Command::Storage(token, StorageRequest::Facts(query))
-            }
+        let description = format!("{verb} {}", self.cluster.targets_label(&targets));
+        let mut documents = self.cluster.call(Session::documents, targets);
+        let then = |operator: &mut Operator<'_>, documents: Result<_, String>| {
+            operator.reset_prompt();
+            operator.provide(review, documents.map(Reading::Documents).into());
         };
-        self.cluster.send_command(command);
-    }
 
-    fn read_documents(
-        &mut self,
-        targets: Vec<Target>,
-        description: String,
-        review: OperationReview,
-    ) {
-        let next = PendingOperation::Operation(review.into());
-        let token = match self.popups.last_mut() {
-            // A prompt shows the wait itself, and stays below the plan so that Esc returns to it.
-            Some(Popup::ValuePrompt(prompt)) => {
-                let token = *prompt.pending_request.insert(self.cluster.new_token());
-                self.pending.read = Some((token, next));
-                token
-            }
-            _ => self.wait("Reading", description, next),
-        };
-        self.cluster.send_command(Command::Documents(token, targets));
+        // A prompt shows the wait itself, and stays below the plan so that Esc returns to it.
+        if let Some(Popup::ValuePrompt(prompt)) = self.popups.last_mut() {
+            let guard = prompt.pending_request.insert(WaitGuard::default()).downgrade();
+            self.pending.steps.push(Step::new(Some(guard), move |_| documents.take(), then));
+        } else {
+            self.wait(Waiting::new("Reading", description), documents, then);
+        }
     }
 
     fn show_plan(&mut self, review: OperationReview) {

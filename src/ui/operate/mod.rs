@@ -7,7 +7,6 @@
 
 pub(crate) mod cleanup;
 pub(crate) mod content;
-mod deferred;
 mod files;
 mod form;
 pub(crate) mod forward;
@@ -31,20 +30,17 @@ mod transfer;
 use skep_action::plan::{
     Change, Document, NodeChange, Refusal, Target, Targets, format_labels, maintenance::Direction,
 };
-use skep_cluster::{
-    Availability, Delta, ServiceId, Subject,
-    hosts::{NodeFacts, NodeQuery},
-};
+use skep_cluster::{Availability, ServiceId, Subject, hosts::NodeQuery};
 use skep_session::{
-    Command, StorageRequest, Token,
-    lifecycle::{ChangeRequest, Intent, Reading, Scope},
+    Session,
+    lifecycle::{ChangeRequest, Intent, Scope},
 };
 
 use crate::{
-    operate::pending::{Deferred, Pending, PendingOperation},
+    operate::pending::Pending,
     popup::{
-        Editor, PlanPopup, Popup, PromptKind, ValuePrompt, Waiting,
-        prompts::value_prompt::current_value, review::Review,
+        PlanPopup, Popup, PromptKind, ValuePrompt, Waiting, prompts::value_prompt::current_value,
+        review::Review,
     },
     screen::screen_state::services_in,
     state::cluster::Cluster,
@@ -202,67 +198,29 @@ impl Operator<'_> {
         }));
     }
 
-    /// Shows that a request is pending, and returns the token to send with that request.
-    fn wait(&mut self, verb: &'static str, description: String, next: PendingOperation) -> Token {
-        let token = self.cluster.new_token();
-        self.popups.push(Popup::Waiting(Waiting { token, description, verb }));
-        self.pending.read = Some((token, next));
-        token
+    /// Reads `target`, and then continues with its document.
+    fn read_document(
+        &mut self,
+        description: String,
+        target: Target,
+        then: impl FnOnce(&mut Operator<'_>, Document) + Send + 'static,
+    ) {
+        let documents = self.cluster.call(Session::documents, vec![target]);
+        self.wait(Waiting::new("Reading", description), documents, |operator, documents| {
+            operator.reset_prompt();
+            match documents.map(|mut documents| documents.pop()) {
+                Ok(Some(document)) => then(operator, document),
+                Ok(None) => {}
+                Err(error) => operator.show_error(error, true),
+            }
+        });
     }
 
-    /// Ends the wait for `token`. Returns `None` if the user has canceled the request.
-    fn finish_waiting(&mut self, token: Token) -> Option<PendingOperation> {
-        let (_, next) = self.pending.read.take_if(|(pending, _)| *pending == token)?;
-        self.close_waiting_popup(token);
-        Some(next)
-    }
-
-    fn close_waiting_popup(&mut self, token: Token) {
-        self.popups.pop_if(|top| matches!(top, Popup::Waiting(waiting) if waiting.token == token));
-    }
-
-    /// Handles the response to a request for documents.
-    pub fn handle_documents(&mut self, token: Token, result: Result<Vec<Document>, String>) {
-        let Some(next) = self.finish_waiting(token) else { return };
+    /// Clears the progress and the error of the prompt that a read was started from.
+    fn reset_prompt(&mut self) {
         if let Some(Popup::ValuePrompt(prompt)) = self.popups.last_mut() {
             prompt.pending_request = None;
             prompt.error = None;
-        }
-        let (next, mut documents) = match (next, result) {
-            (PendingOperation::Operation(review), result) => {
-                self.provide(*review, result.map(Reading::Documents).into());
-                return;
-            }
-            (_, Err(error)) => return self.show_error(error, true),
-            (next, Ok(documents)) => (next, documents),
-        };
-
-        match next {
-            PendingOperation::Edit => {
-                let store = self.cluster.model.live();
-                let editor = documents.pop().map(|document| Box::new(Editor::new(document, store)));
-                self.popups.extend(editor.map(Popup::Editor));
-            }
-            PendingOperation::RotateConfig { opens_editor } => {
-                documents.iter().for_each(|config| self.rotate_config(config, opens_editor));
-            }
-            PendingOperation::Form(purpose) => {
-                if let Some(document) = documents.pop() {
-                    self.open_form(document, purpose);
-                }
-            }
-            // These wait for other responses.
-            PendingOperation::Rollback
-            | PendingOperation::Review(..)
-            | PendingOperation::Operation(_)
-            | PendingOperation::Task(_)
-            | PendingOperation::CheckTags
-            | PendingOperation::Deferred(_)
-            | PendingOperation::Shell(_)
-            | PendingOperation::Prune(_)
-            | PendingOperation::MarkForPrune(_)
-            | PendingOperation::RemoveContainer(..)
-            | PendingOperation::RemoveVolume(..) => {}
         }
     }
 
@@ -271,38 +229,41 @@ impl Operator<'_> {
         self.review_boxed(Box::new(review), notice);
     }
 
-    fn review_boxed(&mut self, review: Box<dyn Review>, notice: Option<String>) {
+    fn review_boxed(&mut self, mut review: Box<dyn Review>, notice: Option<String>) {
         if self.cluster.model.live().is_loaded() {
             self.look_up_and_show(review, notice)
         } else {
             // Without the tasks, the plan would predict that nothing is affected.
-            self.wait_for_tasks(Deferred::Review(review, notice))
+            self.wait_for_tasks(|operator| {
+                review.replan(operator.cluster);
+                operator.look_up_and_show(review, notice);
+            })
         }
     }
 
-    fn look_up_and_show(&mut self, review: Box<dyn Review>, notice: Option<String>) {
+    fn look_up_and_show(&mut self, mut review: Box<dyn Review>, notice: Option<String>) {
         let query = review.query(self.cluster);
         if query.is_empty() {
             return self.show_review(review, notice);
         }
-        let next = PendingOperation::Review(review, notice);
-        let token = self.wait("Checking", describe_lookups(&query), next);
-        self.cluster.send_command(Command::Storage(token, StorageRequest::Facts(query.into())));
+        self.look_up(query, |operator| {
+            review.replan(operator.cluster);
+            operator.show_review(review, notice);
+        });
     }
 
-    fn handle_node_facts(&mut self, token: Token, facts: NodeFacts) {
-        let now = self.cluster.manager_now();
-        self.cluster.model.live_mut().apply(Delta::NodeFacts(facts.into()), now);
-        match self.finish_waiting(token) {
-            Some(PendingOperation::Operation(review)) => {
-                self.provide(*review, Reading::NodeFacts);
-            }
-            Some(PendingOperation::Review(mut review, notice)) => {
-                review.replan(self.cluster);
-                self.show_review(review, notice);
-            }
-            _ => {}
-        }
+    /// Runs the lookups of a plan, and continues once their results are in the store.
+    fn look_up(&mut self, query: NodeQuery, then: impl FnOnce(&mut Operator<'_>) + Send + 'static) {
+        let subject = if query.required.is_empty() {
+            "the images and volumes on the nodes"
+        } else {
+            "the access to the nodes"
+        };
+        let facts = self.cluster.call(Session::node_facts, query);
+        self.wait(Waiting::new("Checking", subject), facts, |operator, facts| {
+            operator.cluster.record_node_facts(facts);
+            then(operator);
+        });
     }
 
     fn show_review(&mut self, review: Box<dyn Review>, notice: Option<String>) {
@@ -312,12 +273,3 @@ impl Operator<'_> {
 
 /// The maximum number of reasons for refused objects to show in full. The rest are counted.
 pub(crate) const MAX_REASONS: usize = 2;
-
-fn describe_lookups(query: &NodeQuery) -> String {
-    let subject = if query.required.is_empty() {
-        "the images and volumes on the nodes"
-    } else {
-        "the access to the nodes"
-    };
-    subject.to_owned()
-}

@@ -1,9 +1,7 @@
-//! Starts a network check and shows its result.
+//! Starts a network check and its probes.
 
 use skep_action::plan::ApprovedProbes;
 use skep_cluster::Subject;
-use skep_session::Token;
-use skep_triage::checks::network_check::NetworkReport;
 
 use super::Operator;
 use crate::popup::{NetworkCheckPopup, Popup};
@@ -26,17 +24,6 @@ impl Operator<'_> {
     pub(crate) fn start_probe(&mut self, approved: ApprovedProbes) {
         if let Some(Popup::NetworkCheck(popup)) = self.popups.last_mut() {
             popup.start_probe(approved, self.cluster);
-        }
-    }
-
-    /// Shows the result of a check, unless the user has closed its popup.
-    pub(crate) fn handle_network_report(
-        &mut self,
-        token: Token,
-        result: Result<Box<NetworkReport>, String>,
-    ) {
-        if let Some(Popup::NetworkCheck(popup)) = self.popups.last_mut() {
-            popup.accept(token, result);
         }
     }
 }

@@ -1,27 +1,47 @@
-//! The operations that wait for a response before the user sees their next step.
+//! The steps of operations that wait for the session, each with what to do next.
 
-use std::sync::Arc;
+use std::sync::Weak;
 
-use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use skep_action::plan::ShellPlan;
-use skep_cluster::{ContainerId, NodeId, Subject};
-use skep_session::Token;
+use crossterm::event::KeyEvent;
+use skep_cluster::Subject;
+use skep_session::{Reply, Token};
 
 use crate::{
     actions::ActionKind,
-    popup::{
-        form::FormPurpose,
-        review::{ConfirmedTask, OperationReview, PruneRequest, Review},
-    },
+    operate::Operator,
+    popup::{Popup, Waiting},
+    state::cluster::Cluster,
 };
 
-/// An operation that waits for the task list.
-#[derive(Debug)]
-pub(crate) enum Deferred {
-    /// Builds a plan again and shows it, with the given notice.
-    Review(Box<dyn Review>, Option<String>),
-    Operation(Box<OperationReview>),
-    Action(DeferredAction),
+/// A step that waits for a result. Dropping the step cancels its call.
+pub(super) struct Step {
+    /// The guard of the popup that waits, if there is one.
+    guard: Option<Weak<()>>,
+    /// Continues the operation if the result is ready, and returns true in that case.
+    advance: Box<dyn FnMut(&mut Operator<'_>) -> bool + Send>,
+}
+
+impl Step {
+    /// Creates a step that runs `then` once `poll` has a result, and after closing its indicator.
+    pub fn new<T>(
+        guard: Option<Weak<()>>,
+        mut poll: impl FnMut(&mut Cluster) -> Option<T> + Send + 'static,
+        then: impl FnOnce(&mut Operator<'_>, T) + Send + 'static,
+    ) -> Self {
+        let own_guard = guard.clone();
+        let mut then = Some(then);
+        let advance = move |operator: &mut Operator<'_>| {
+            let Some(result) = poll(operator.cluster) else { return false };
+            if let Some(guard) = &own_guard {
+                operator.close_indicator(guard);
+            }
+            if let Some(then) = then.take() {
+                then(operator, result);
+            }
+            true
+        };
+        Self { guard, advance: Box::new(advance) }
+    }
 }
 
 /// An action with the objects that were selected when its key was pressed.
@@ -32,72 +52,84 @@ pub(crate) struct DeferredAction {
     pub under_cursor: Subject,
 }
 
-/// The operation to continue with once the session responds.
-#[derive(Debug)]
-pub(crate) enum PendingOperation {
-    /// Continues an operation on services, stacks or nodes with the result of its read.
-    Operation(Box<OperationReview>),
-    /// Shows the plan, with the given notice, once its lookups on the nodes have finished.
-    Review(Box<dyn Review>, Option<String>),
-    /// Checks a confirmed job again, and starts it.
-    Task(Box<ConfirmedTask>),
-    /// Lists the services whose images are outdated.
-    CheckTags,
-    /// Starts this operation once the tasks have loaded.
-    Deferred(Deferred),
-    /// Opens the spec editor.
-    Edit,
-    /// Opens the service form.
-    Form(FormPurpose),
-    /// Prompts for the new content of a config, optionally in the user's editor.
-    RotateConfig {
-        opens_editor: bool,
-    },
-    /// Lists the specs that the service or stack can be rolled back to.
-    Rollback,
-    /// Hands the terminal to a shell. One in a container has its plan, for a debug container.
-    Shell(Option<Box<ShellPlan>>),
-    /// Plans a prune of these nodes.
-    Prune(PruneRequest),
-    /// Lists the containers and volumes that can be added to a prune.
-    MarkForPrune(PruneRequest),
-    RemoveContainer(NodeId, ContainerId),
-    /// Plans the removal of the named volume from one of these nodes.
-    RemoveVolume(Arc<str>, Vec<NodeId>),
-}
-
-/// The requests of one cluster's operations that the session has yet to answer.
+/// The waiting steps of one cluster's operations, and what they leave for the workspace.
 #[derive(Default)]
 pub(crate) struct Pending {
-    /// The read that the user is waiting for, and its purpose.
-    pub(super) read: Option<(Token, PendingOperation)>,
-    /// The stack plan that is waiting for its recording.
-    pub(super) recording: Option<(Token, OperationReview)>,
-    /// The request that a confirmed plan waits for, and the keys that were pressed since.
-    pub(super) typed_ahead: Option<(Token, Vec<KeyEvent>)>,
+    pub(super) steps: Vec<Step>,
+    /// The stack plan that is waiting for its recording. Only one runs at a time.
+    pub(super) recording: Option<Step>,
     /// The jobs of the file browser that have not finished, including the canceled ones.
     pub(super) volume_reads: Vec<Token>,
+    /// An action whose tasks have now loaded.
+    pub action: Option<DeferredAction>,
+    /// Set once a confirmed plan has started, to the keys that were pressed during its check.
+    pub typed_ahead: Option<Vec<KeyEvent>>,
 }
 
-impl Pending {
-    /// Keeps `key` for later if a confirmed plan is being checked, and returns true in that case.
-    pub fn hold_key(&mut self, key: KeyEvent) -> bool {
-        let is_cancel = key.code == KeyCode::Esc
-            || key.code == KeyCode::Char('c') && key.modifiers == KeyModifiers::CONTROL;
-        match (&self.read, &mut self.typed_ahead) {
-            (Some((awaited, _)), Some((token, keys))) if awaited == token && !is_cancel => {
-                keys.push(key);
-                true
-            }
+impl Operator<'_> {
+    /// Shows `indicator` until `reply` has a result, and then continues with `then`.
+    pub(super) fn wait<T: Send + 'static>(
+        &mut self,
+        indicator: Waiting,
+        mut reply: Reply<T>,
+        then: impl FnOnce(&mut Operator<'_>, T) + Send + 'static,
+    ) {
+        self.wait_until(indicator, move |_| reply.take(), then);
+    }
+
+    /// Continues with `then` once the tasks have loaded or have turned out to be unavailable. The
+    /// services appear first, so a key can arrive while the store has no tasks yet.
+    pub(crate) fn wait_for_tasks(&mut self, then: impl FnOnce(&mut Operator<'_>) + Send + 'static) {
+        let poll = |cluster: &mut Cluster| cluster.model.live().is_loaded().then_some(());
+        self.wait_until(Waiting::new("Reading", "the tasks"), poll, |operator, ()| then(operator));
+    }
+
+    pub(super) fn wait_until<T>(
+        &mut self,
+        indicator: Waiting,
+        poll: impl FnMut(&mut Cluster) -> Option<T> + Send + 'static,
+        then: impl FnOnce(&mut Operator<'_>, T) + Send + 'static,
+    ) {
+        self.pending.steps.push(Step::new(Some(indicator.guard.downgrade()), poll, then));
+        self.popups.push(Popup::Waiting(indicator));
+    }
+
+    /// Closes the indicator that holds `guard`, and passes on the keys that it has held.
+    fn close_indicator(&mut self, guard: &Weak<()>) {
+        let is_own = |popup: &mut Popup| match popup {
+            Popup::Waiting(waiting) => waiting.guard.downgrade().ptr_eq(guard),
             _ => false,
+        };
+        if let Some(Popup::Waiting(indicator)) = self.popups.extract_if(.., is_own).next()
+            && indicator.held_keys.is_some()
+        {
+            self.pending.typed_ahead = indicator.held_keys;
         }
     }
 
-    /// Takes the keys that were pressed during the request with `token`.
-    pub fn take_held_keys(&mut self, token: Token) -> Vec<KeyEvent> {
-        self.typed_ahead
-            .take_if(|(held, _)| *held == token)
-            .map(|(_, keys)| keys)
-            .unwrap_or_default()
+    /// Continues the steps whose results have arrived, and drops those whose popups have closed.
+    pub(crate) fn receive(&mut self) {
+        for step in std::mem::take(&mut self.pending.steps) {
+            let waiting = self.advance(step);
+            self.pending.steps.extend(waiting);
+        }
+        if let Some(step) = self.pending.recording.take()
+            && let Some(waiting) = self.advance(step)
+        {
+            self.pending.recording = Some(waiting);
+        }
+        self.receive_removals();
+    }
+
+    /// Returns `step` if it is still waiting.
+    fn advance(&mut self, mut step: Step) -> Option<Step> {
+        if step.guard.as_ref().is_some_and(|guard| guard.strong_count() == 0) {
+            return None;
+        }
+        if (step.advance)(self) {
+            self.cluster.dirty = true;
+            return None;
+        }
+        Some(step)
     }
 }

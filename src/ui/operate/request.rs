@@ -61,18 +61,6 @@ impl Operator<'_> {
             OperatorRequest::StartShell(approved) => self.start_shell(approved),
             OperatorRequest::StartHostShell(approved) => self.start_host_shell(approved),
             OperatorRequest::StartTask(confirmed) => self.refresh_for_task(confirmed),
-
-            OperatorRequest::CancelRead => self.pending.read = None,
-            OperatorRequest::StopRecording => self.stop_recording(),
-            OperatorRequest::CancelWait => {
-                self.pending.read = None;
-                if self.pending.typed_ahead.take().is_some() {
-                    self.cluster.show_sticky_toast("Canceled. Nothing was sent.");
-                }
-                if self.pending.recording.is_some() {
-                    self.stop_recording();
-                }
-            }
         }
         false
     }

@@ -3,14 +3,14 @@
 use skep_action::plan::{Change, PastDeploy, Plan, ServiceHistory, Targets};
 use skep_cluster::Subject;
 use skep_session::{
-    Command, Token,
-    lifecycle::{ChangeRequest, Intent, Reading, Scope, join_reasons},
+    Session,
+    lifecycle::{ChangeRequest, Intent, Scope, join_reasons},
 };
 use skep_triage::Problem;
 
 use crate::{
-    operate::{MAX_REASONS, Operator, pending::PendingOperation},
-    popup::{Popup, VersionsPopup},
+    operate::{MAX_REASONS, Operator},
+    popup::{Popup, VersionsPopup, Waiting},
 };
 
 impl Operator<'_> {
@@ -19,13 +19,20 @@ impl Operator<'_> {
     pub(crate) fn roll_back(&mut self, selection: &[Subject]) {
         match (selection, self.services(selection).as_slice()) {
             ([Subject::Stack(name)], _) if !name.is_empty() => {
-                let token = self.wait_for_history(&format!("stack {name}"));
+                let indicator = Waiting::new("Reading", format!("roll back stack {name}"));
                 let services = self.cluster.model.live().services_of(name);
-                self.cluster.send_command(Command::PastDeploys(token, services));
+                let deploys = self.cluster.call(Session::past_deploys, services);
+                self.wait(indicator, deploys, |operator, deploys| operator.offer_deploys(deploys));
             }
             (_, [id]) => {
-                let token = self.wait_for_history(&self.cluster.service_name(id));
-                self.cluster.send_command(Command::Versions(token, id.clone()));
+                let description = format!("roll back {}", self.cluster.service_name(id));
+                let history = self.cluster.call(Session::versions, id.clone());
+                self.wait(Waiting::new("Reading", description), history, |operator, history| {
+                    match history {
+                        Ok(history) => operator.offer_versions(*history),
+                        Err(reason) => operator.cluster.show_sticky_toast(reason),
+                    }
+                });
             }
             _ => {
                 if let Some(scope) = self.scope(selection, Targets::Services) {
@@ -35,19 +42,7 @@ impl Operator<'_> {
         }
     }
 
-    fn wait_for_history(&mut self, name: &str) -> Token {
-        self.wait("Reading", format!("roll back {name}"), PendingOperation::Rollback)
-    }
-
-    /// Handles the response to a request for a stack's earlier deploys.
-    pub(crate) fn handle_past_deploys(
-        &mut self,
-        token: Token,
-        result: Result<Vec<PastDeploy>, String>,
-    ) {
-        if self.finish_waiting(token).is_none() {
-            return;
-        }
+    fn offer_deploys(&mut self, result: Result<Vec<PastDeploy>, String>) {
         match result {
             Ok(deploys) if deploys.is_empty() => {
                 self.cluster
@@ -58,28 +53,6 @@ impl Operator<'_> {
                 self.popups.push(Popup::Versions(Box::new(popup)));
             }
             Err(reason) => self.cluster.show_sticky_toast(reason),
-        }
-    }
-
-    /// Handles the response to a request for a service's spec history.
-    pub(crate) fn handle_spec_history(
-        &mut self,
-        token: Token,
-        result: Result<Box<ServiceHistory>, String>,
-    ) {
-        let memory = &mut self.cluster.popup_memory;
-        if memory.history_request.take_if(|pending| *pending == token).is_some() {
-            memory.newest_spec =
-                result.ok().and_then(|history| history.versions.into_iter().next());
-            return;
-        }
-        match (self.finish_waiting(token), result) {
-            (Some(PendingOperation::Operation(review)), result) => {
-                self.provide(*review, result.map(Reading::History).into());
-            }
-            (Some(_), Ok(history)) => self.offer_versions(*history),
-            (Some(_), Err(reason)) => self.cluster.show_sticky_toast(reason),
-            (None, _) => {}
         }
     }
 

@@ -3,14 +3,11 @@
 use skep_action::plan::{Approved, Confirmation, HostShellPlan, ShellPlan};
 use skep_cluster::Subject;
 use skep_session::{
-    Token,
+    Session,
     access::{ShellError, ShellHandle},
 };
 
-use crate::{
-    operate::{Operator, pending::PendingOperation},
-    state::effect::Effect,
-};
+use crate::{operate::Operator, popup::Waiting, state::effect::Effect};
 
 const NO_SHELL: &str = "This container has no shell. You can start a debug container instead:";
 
@@ -55,34 +52,27 @@ impl Operator<'_> {
     pub(crate) fn start_shell(&mut self, approved: Approved<ShellPlan>) {
         let plan = approved.plan().clone();
         let description = format!("a shell in {} on {}", plan.name, plan.host);
-        let token =
-            self.wait("Starting", description, PendingOperation::Shell(Some(Box::new(plan))));
-        self.cluster.effects.push(Effect::Shell(self.cluster.no, token, Box::new(approved)));
+        let shell = self.cluster.call(Session::shell, approved);
+        self.wait(Waiting::new("Starting", description), shell, |operator, shell| match shell {
+            Err(ShellError::NoShell(images)) => {
+                operator.review(plan.debug_image(&images), Some(NO_SHELL.into()));
+            }
+            shell => operator.hand_over(shell),
+        });
     }
 
     pub(crate) fn start_host_shell(&mut self, approved: Approved<HostShellPlan>) {
-        let description = format!("a shell on {}", approved.plan().host);
-        let token = self.wait("Starting", description, PendingOperation::Shell(None));
-        self.cluster.effects.push(Effect::HostShell(self.cluster.no, token, approved));
+        let indicator = Waiting::new("Starting", format!("a shell on {}", approved.plan().host));
+        let shell = self.cluster.call(Session::host_shell, approved);
+        self.wait(indicator, shell, |operator, shell| operator.hand_over(shell));
     }
 
-    /// Handles the result of starting a shell. If the user has canceled in the meantime, dropping
-    /// the connection stops the shell.
-    pub(crate) fn handle_shell_start(
-        &mut self,
-        token: Token,
-        started: Result<ShellHandle, ShellError>,
-    ) {
-        let Some(PendingOperation::Shell(plan)) = self.finish_waiting(token) else { return };
-        match (started, plan) {
-            (Ok(connection), _) => {
-                self.cluster.effects.push(Effect::HandOver(self.cluster.no, Box::new(connection)));
-            }
-            (Err(ShellError::NoShell(images)), Some(plan)) => {
-                let plan = plan.debug_image(&images);
-                self.review(plan, Some(NO_SHELL.into()));
-            }
-            (Err(error), _) => self.cluster.show_warning(error.to_string()),
+    /// Hands the terminal to a shell. If the user cancels the wait instead, the shell's handle is
+    /// dropped, which stops the shell.
+    fn hand_over(&mut self, shell: Result<ShellHandle, ShellError>) {
+        match shell {
+            Ok(shell) => self.cluster.effects.push(Effect::HandOver(self.cluster.no, shell.into())),
+            Err(error) => self.cluster.show_warning(error.to_string()),
         }
     }
 }

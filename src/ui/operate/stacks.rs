@@ -3,17 +3,17 @@
 
 use std::path::PathBuf;
 
-use skep_action::plan::{Change, NodeChange, Recording};
+use skep_action::plan::{Change, NodeChange};
 use skep_cluster::Subject;
 use skep_session::{
-    Command, DeployedFiles, StackRequest, Token,
+    Command, DeployedFiles, Session, StackRequest,
     lifecycle::{Reading, Request, StackOptions},
 };
 
 use crate::{
-    operate::Operator,
+    operate::{Operator, pending::Step},
     popup::{
-        ArgumentForm, Popup, Waiting,
+        ArgumentForm, Popup, WaitGuard, Waiting,
         form::{Purpose, deploy_args::DeployArgs},
         review::OperationReview,
     },
@@ -140,30 +140,6 @@ impl Operator<'_> {
         self.resume(review);
     }
 
-    /// Passes a finished recording to the operation that waits for it.
-    pub(crate) fn stack_recorded(
-        &mut self,
-        token: Token,
-        recorded: Result<Box<Recording>, String>,
-    ) {
-        let pending = self.pending.recording.take_if(|(t, _)| *t == token);
-        let Some((_, review)) = pending else { return };
-        self.close_waiting_popup(token);
-
-        match self.popups.last_mut() {
-            Some(Popup::Content(prompt)) => prompt.waiting = None,
-            // A form that the user has typed in stays below the plan, so that Esc returns to it.
-            Some(Popup::Arguments(form)) if form.waiting == Some(token) => {
-                form.waiting = None;
-                if std::mem::take(&mut form.is_from_command) && recorded.is_ok() {
-                    self.popups.pop();
-                }
-            }
-            _ => {}
-        }
-        self.provide(review, recorded.map(Reading::Recording).into());
-    }
-
     /// Returns the deploy form, filled in with the arguments of the stack's last deploy.
     fn deploy_form(&self, stack: Option<&str>, can_apply: bool) -> Option<ArgumentForm> {
         let last =
@@ -202,37 +178,57 @@ impl Operator<'_> {
 
     /// Has the session record the inputs of a stack plan.
     pub(super) fn record_stack(&mut self, request: StackRequest, review: OperationReview) {
-        let token = self.cluster.new_token();
-        match self.popups.last_mut() {
+        let guard = match self.popups.last_mut() {
             // A plan that follows a conflict must not take keyboard focus until it is ready.
-            _ if review.operation.has_written() => {}
-            Some(Popup::Arguments(form)) => form.waiting = Some(token),
-            Some(Popup::Content(prompt)) => prompt.waiting = Some(token),
+            _ if review.operation.has_written() => None,
+            Some(Popup::Arguments(form)) => {
+                Some(form.waiting.insert(WaitGuard::default()).downgrade())
+            }
+            Some(Popup::Content(prompt)) => {
+                Some(prompt.waiting.insert(WaitGuard::default()).downgrade())
+            }
             _ => {
                 let description = match &request {
                     StackRequest::Silence(_) => "the silences".to_owned(),
                     request => format!("stack {}", request.stack()),
                 };
-                self.popups.push(Popup::Waiting(Waiting { token, description, verb: "Reading" }));
+                let indicator = Waiting::new("Reading", description);
+                let guard = indicator.guard.downgrade();
+                self.popups.push(Popup::Waiting(indicator));
+                Some(guard)
             }
+        };
+
+        let mut recording = self.cluster.call(Session::record_stack, request);
+        let poll = move |_: &mut _| recording.take();
+        self.pending.recording = Some(Step::new(guard, poll, |operator, recorded| {
+            operator.end_wait_of_form(recorded.is_ok());
+            operator.provide(review, recorded.map(Reading::Recording).into());
+        }));
+    }
+
+    /// Lets the form or the prompt that has waited for a recording accept input again.
+    fn end_wait_of_form(&mut self, is_recorded: bool) {
+        match self.popups.last_mut() {
+            Some(Popup::Content(prompt)) => prompt.waiting = None,
+            // A form that the user has typed in stays below the plan, so that Esc returns to it.
+            Some(Popup::Arguments(form)) if form.waiting.is_some() => {
+                form.waiting = None;
+                if std::mem::take(&mut form.is_from_command) && is_recorded {
+                    self.popups.pop();
+                }
+            }
+            _ => {}
         }
-        self.cluster.send_command(Command::RecordStack(token, request));
-        self.pending.recording = Some((token, review));
     }
 
     /// Requests a directory listing, for path completion or a default file.
     pub(crate) fn list_dir(&mut self, dir: PathBuf) {
-        let token = self.cluster.new_token();
+        let entries = self.cluster.call(Session::list_directory, dir);
         match self.popups.last_mut() {
-            Some(Popup::Arguments(form)) => form.listing = Some(token),
-            Some(Popup::Content(prompt)) => prompt.completing = Some(token),
+            Some(Popup::Arguments(form)) => form.listing = entries,
+            Some(Popup::Content(prompt)) => prompt.completing = entries,
             _ => {}
         }
-        self.cluster.send_command(Command::ListDirectory(token, dir));
-    }
-
-    pub(crate) fn stop_recording(&mut self) {
-        self.pending.recording = None;
-        self.cluster.send_command(Command::StopRecording);
     }
 }

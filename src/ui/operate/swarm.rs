@@ -1,7 +1,6 @@
 //! Opens the Swarm page, keeps it current and reports the results of its changes.
 
 use skep_action::plan::{ApprovedSwarmChange, Outcome, SwarmChange, SwarmReport};
-use skep_cluster::SwarmSettings;
 use skep_session::Command;
 
 use super::Operator;
@@ -22,8 +21,10 @@ impl Operator<'_> {
 
     /// Reads the Swarm's settings again if its page is open.
     pub(crate) fn reload_swarm(&mut self) {
-        if self.swarm_popup().is_some() {
-            self.cluster.send_command(Command::ReadSwarm);
+        for popup in &mut *self.popups {
+            if let Popup::Swarm(swarm) = popup {
+                swarm.reload(self.cluster);
+            }
         }
     }
 
@@ -33,12 +34,6 @@ impl Operator<'_> {
             popup.show_progress(&approved);
         }
         self.cluster.send_command(Command::ChangeSwarm(Box::new(approved)));
-    }
-
-    pub(crate) fn handle_swarm(&mut self, settings: Result<Box<SwarmSettings>, String>) {
-        if let Some(popup) = self.swarm_popup() {
-            popup.settings = Some(settings);
-        }
     }
 
     pub(crate) fn handle_swarm_report(&mut self, report: SwarmReport) {

@@ -5,7 +5,7 @@ use skep_base::text::shell_quote;
 use skep_cluster::{Subject, TaskId};
 use skep_session::{Command, lifecycle::Revision};
 
-use super::{Operator, pending::PendingOperation};
+use super::Operator;
 use crate::popup::{
     Popup,
     prompts::{
@@ -90,14 +90,11 @@ impl Operator<'_> {
 
     pub(super) fn refresh_for_task(&mut self, confirmed: Box<ConfirmedTask>) {
         let subjects = confirmed.approved.plan().subjects(self.cluster.model.live());
-        self.refresh(subjects, PendingOperation::Task(confirmed));
+        self.refresh(subjects, |operator| operator.check_task(*confirmed));
     }
 
     /// Starts a confirmed job if its plan still holds, and returns true in that case.
-    pub(super) fn check_task(
-        &mut self,
-        ConfirmedTask { request, approved }: ConfirmedTask,
-    ) -> bool {
+    fn check_task(&mut self, ConfirmedTask { request, approved }: ConfirmedTask) -> bool {
         let checked =
             approved.plan().check_again(&request, self.cluster.model.live(), self.cluster.now());
         let replanned = match checked {

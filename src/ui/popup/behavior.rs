@@ -76,6 +76,9 @@ pub(crate) trait PopupBehavior {
         Reaction::Stay
     }
 
+    /// Takes the results of the popup's calls. This runs for every open popup after each update.
+    fn receive(&mut self, _cluster: &mut Cluster) {}
+
     /// Returns true if the popup handles Ctrl-c itself. By default, Ctrl-c cancels the popup.
     fn handles_ctrl_c(&self) -> bool {
         false

@@ -10,7 +10,7 @@ use ratatui::{
 use skep_action::plan::{ImageStatus, TagCheck, TagSurvey, VersionCheck, summarize_tag_checks};
 use skep_cluster::{TagError, TagList, image_parts};
 use skep_config::Slot;
-use skep_session::{Command, Token};
+use skep_session::{Reply, Session};
 
 use crate::{
     names::{NameKind, Names},
@@ -40,8 +40,8 @@ pub struct ImageUpdates {
     selected: usize,
     /// The search for newer versions, unless skep may not list tags.
     survey: Option<TagSurvey>,
-    /// The repository of each listing that is in progress.
-    listings: Vec<(Token, String)>,
+    /// The listings that are in progress, each with its repository.
+    listings: Vec<(String, Reply<Result<TagList, TagError>>)>,
 }
 
 /// A column with its cells, which are sanitized.
@@ -64,29 +64,6 @@ impl ImageUpdates {
     pub fn new(checks: Vec<TagCheck>, lists_tags: bool) -> Self {
         let survey = lists_tags.then(|| TagSurvey::new(&checks));
         Self { checks, selected: 0, survey, listings: Vec::new() }
-    }
-
-    /// Requests the tags of the next repositories.
-    pub(crate) fn start_listings(&mut self, cluster: &mut Cluster) {
-        let Some(survey) = &mut self.survey else { return };
-        for repository in survey.start_listings(&mut self.checks) {
-            let token = cluster.new_token();
-            cluster.send_command(Command::ListTags(token, repository.clone()));
-            self.listings.push((token, repository));
-        }
-    }
-
-    pub(crate) fn awaits(&self, token: Token) -> bool {
-        self.listings.iter().any(|(own, _)| *own == token)
-    }
-
-    /// Accepts the tags of a repository. The rows keep their order, so the cursor stays in place.
-    pub(crate) fn record_listing(&mut self, token: Token, result: &Result<TagList, TagError>) {
-        let Some(index) = self.listings.iter().position(|(own, _)| *own == token) else { return };
-        let (_, repository) = self.listings.swap_remove(index);
-        if let Some(survey) = &mut self.survey {
-            survey.record(&repository, result, &mut self.checks);
-        }
     }
 
     fn keys(&self, cluster: &Cluster) -> Line<'static> {
@@ -175,6 +152,22 @@ impl ImageUpdates {
 }
 
 impl PopupBehavior for ImageUpdates {
+    /// Records the tags that have arrived, and lists the next repositories. The rows keep their
+    /// order, so the cursor stays in place.
+    fn receive(&mut self, cluster: &mut Cluster) {
+        let Some(survey) = &mut self.survey else { return };
+        self.listings.retain_mut(|(repository, reply)| {
+            let Some(tags) = reply.take() else { return true };
+            survey.record(repository, &tags, &mut self.checks);
+            false
+        });
+
+        for repository in survey.start_listings(&mut self.checks) {
+            let reply = cluster.call(Session::list_tags, repository.clone());
+            self.listings.push((repository, reply));
+        }
+    }
+
     fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
         if let Some(selected) = move_cursor(key, self.selected, self.checks.len()) {
             self.selected = selected;

@@ -48,7 +48,7 @@ pub(crate) use crate::popup::palette::{CompletionSources, Palette};
 pub(crate) use crate::popup::plan::{PlanPopup, VersionsPopup};
 pub(crate) use crate::popup::quit::Quit;
 pub(crate) use crate::popup::swarm::SwarmPopup;
-pub(crate) use crate::popup::waiting::Waiting;
+pub(crate) use crate::popup::waiting::{WaitGuard, Waiting};
 
 /// An entry in the popup stack.
 #[derive(Debug)]

@@ -5,7 +5,7 @@ use ratatui::{Frame, layout::Rect, text::Line};
 use skep_action::plan::{ApprovedProbes, ProbePlan};
 use skep_cluster::{Network, NetworkId};
 use skep_config::Slot;
-use skep_session::{Command, Token};
+use skep_session::{Reply, Session};
 use skep_triage::checks::network_check::{LineStyle, NetworkReport, NetworkStatus};
 
 use crate::{
@@ -29,8 +29,7 @@ const MAX_WIDTH: u16 = 100;
 pub struct NetworkCheckPopup {
     network: NetworkId,
     name: String,
-    /// Identifies the popup's requests. Only one is pending at a time.
-    token: Token,
+    reply: Reply<Result<Box<NetworkReport>, String>>,
     /// The result, or `None` while a request is pending.
     result: Option<Result<Box<NetworkReport>, String>>,
     is_probing: bool,
@@ -40,22 +39,13 @@ pub struct NetworkCheckPopup {
 impl NetworkCheckPopup {
     /// Requests a check that only reads.
     pub(crate) fn start(cluster: &mut Cluster, network: &Network) -> Self {
-        let token = cluster.new_token();
-        cluster.send_command(Command::CheckNetwork(token, network.id.clone(), None));
         Self {
             network: network.id.clone(),
             name: network.name.to_string(),
-            token,
+            reply: cluster.call(Session::check_network, (network.id.clone(), None)),
             result: None,
             is_probing: false,
             scroll: Scroll::default(),
-        }
-    }
-
-    /// Shows `result` if it belongs to this popup.
-    pub(crate) fn accept(&mut self, token: Token, result: Result<Box<NetworkReport>, String>) {
-        if token == self.token {
-            self.result = Some(result);
         }
     }
 
@@ -76,8 +66,7 @@ impl NetworkCheckPopup {
         self.result = None;
         self.is_probing = true;
         self.scroll = Scroll::default();
-        let network = self.network.clone();
-        cluster.send_command(Command::CheckNetwork(self.token, network, Some(approved.into())));
+        self.reply = cluster.call(Session::check_network, (self.network.clone(), Some(approved)));
     }
 
     fn result_lines(&self, cluster: &Cluster, width: usize) -> Vec<Line<'static>> {
@@ -119,6 +108,12 @@ fn add_line(sheet: &mut PlanSheet<'_>, style: LineStyle, text: String) {
 }
 
 impl PopupBehavior for NetworkCheckPopup {
+    fn receive(&mut self, _: &mut Cluster) {
+        if let Some(result) = self.reply.take() {
+            self.result = Some(result);
+        }
+    }
+
     fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
         let cluster = below.cluster;
         match cluster.settings.keymap.lookup(KeyContext::Plan, key).map(|action| action.kind) {

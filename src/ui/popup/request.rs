@@ -27,7 +27,7 @@ use crate::{
 
 /// A request from a popup to the workspace below it.
 pub(crate) enum PopupRequest {
-    /// Starts, continues or cancels an operation.
+    /// Starts or continues an operation.
     Operate(OperatorRequest),
     /// Performs an action on the selection.
     Act(ActionKind),
@@ -65,6 +65,7 @@ pub(crate) enum PopupRequest {
     RestoreTheme(Theme),
 
     ShowToast(String),
+    ShowStickyToast(String),
     ShowWarning(String),
     /// Reports that the key has no effect here, if it has one in another view.
     ShowUnboundKey(KeyEvent),
@@ -145,13 +146,6 @@ pub(crate) enum OperatorRequest {
     StartShell(Approved<ShellPlan>),
     StartHostShell(Approved<HostShellPlan>),
     StartTask(Box<ConfirmedTask>),
-
-    /// Stops waiting for the response to a read.
-    CancelRead,
-    /// Stops the recording of a stack plan.
-    StopRecording,
-    /// Stops waiting, whether for a read or for a recording.
-    CancelWait,
 }
 
 impl OperatorRequest {

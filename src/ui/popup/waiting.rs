@@ -1,29 +1,59 @@
-//! A loading indicator shown while a request is pending.
+//! Waits for a step of an operation: the loading indicator, and the guard that cancels the step.
+
+use std::sync::{Arc, Weak};
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{Frame, layout::Rect, text::Line};
 use skep_config::Slot;
-use skep_session::Token;
 
 use crate::{
     pane::popup,
     popup::{
-        behavior::{PopupBehavior, Reaction, title},
-        request::{OperatorRequest, PopupRequest},
+        behavior::{PopupBehavior, Reaction, is_ctrl_c, title},
+        request::PopupRequest,
     },
     screen::screen_state::ScreenState,
     widget::text,
 };
 
+/// Held by the popup that waits for a step of an operation. Dropping the guard cancels the step.
+#[derive(Debug, Default)]
+pub struct WaitGuard(Arc<()>);
+
+impl WaitGuard {
+    /// Returns a reference that has a strong count for as long as the guard exists.
+    pub fn downgrade(&self) -> Weak<()> {
+        Arc::downgrade(&self.0)
+    }
+}
+
 /// A popup that waits for a response and can be canceled with Esc.
 #[derive(Debug)]
 pub struct Waiting {
-    /// Identifies the pending request.
-    pub token: Token,
+    pub guard: WaitGuard,
     /// A description of what is being loaded.
-    pub description: String,
+    description: String,
     /// The popup's title, such as `Reading`.
-    pub verb: &'static str,
+    verb: &'static str,
+    /// While a confirmed plan is being checked, the keys that were pressed since the confirmation.
+    pub held_keys: Option<Vec<KeyEvent>>,
+}
+
+impl Waiting {
+    pub fn new(verb: &'static str, description: impl Into<String>) -> Self {
+        Self { guard: WaitGuard::default(), description: description.into(), verb, held_keys: None }
+    }
+
+    /// Keeps `key` for later if a confirmed plan is being checked, and returns true in that case.
+    pub fn hold_key(&mut self, key: KeyEvent) -> bool {
+        match &mut self.held_keys {
+            Some(keys) if key.code != KeyCode::Esc && !is_ctrl_c(&key) => {
+                keys.push(key);
+                true
+            }
+            _ => false,
+        }
+    }
 }
 
 impl PopupBehavior for Waiting {
@@ -32,7 +62,8 @@ impl PopupBehavior for Waiting {
     }
 
     fn cancel(&mut self) -> Option<PopupRequest> {
-        Some(OperatorRequest::CancelWait.into())
+        let message = "Canceled. Nothing was sent.";
+        self.held_keys.is_some().then(|| PopupRequest::ShowStickyToast(message.into()))
     }
 
     fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {

@@ -13,7 +13,7 @@ use skep_base::{
 };
 use skep_cluster::{ServiceId, Since, Subject, Timestamp};
 use skep_config::Slot;
-use skep_session::{Command, Token};
+use skep_session::{Reply, Session};
 use skep_triage::evidence::Purpose;
 use skep_triage::facts::errors::{
     Coverage, ErrorQuery, LoggedError, MIN_MESSAGE_COLUMNS, ServiceErrors, ranked,
@@ -96,7 +96,7 @@ fn one_line_width(rows: &[ErrorRow]) -> usize {
 
 /// A search that the session is running.
 struct Search {
-    token: Token,
+    reply: Reply<ServiceErrors>,
     started_at: Timestamp,
     services: usize,
     results: Vec<ServiceErrors>,
@@ -155,8 +155,8 @@ impl Errors {
 
     /// Starts the search that is due, and stops one that is no longer needed.
     pub fn update_requests(&mut self, cluster: &mut Cluster, is_shown: bool) {
-        if let Some(search) = self.search.take_if(|_| !is_shown || self.next_search_at.is_none()) {
-            cluster.send_command(Command::StopReadingErrors(search.token));
+        if !is_shown || self.next_search_at.is_none() {
+            self.search = None;
         }
         let store = cluster.model.live();
         let now = cluster.manager_now();
@@ -169,21 +169,19 @@ impl Errors {
             store.services().filter(|s| self.scope.is_empty() || self.scope.contains(&s.id));
         let since = self.period.resolve(now);
         let queries = Vec::from_iter(services.map(|s| ErrorQuery::recent(s, store, since, now)));
-        let token = cluster.new_token();
-        self.search =
-            Some(Search { token, started_at: now, services: queries.len(), results: Vec::new() });
+        let services = queries.len();
+        let reply = cluster.stream(Session::errors, (queries, Purpose::Request));
+        self.search = Some(Search { reply, started_at: now, services, results: Vec::new() });
         self.next_search_at = Some(now);
         self.finish_if_complete(now);
-        cluster.send_command(Command::ReadErrors(token, queries, Purpose::Request));
     }
 
-    pub fn expects(&self, token: Token) -> bool {
-        self.search.as_ref().is_some_and(|search| search.token == token)
-    }
-
-    /// Adds the result for one service to the current search.
-    pub fn record(&mut self, result: ServiceErrors, now: Timestamp) {
-        if let Some(search) = self.search.as_mut().filter(|_| self.next_search_at.is_some()) {
+    /// Adds the results that have arrived to the current search.
+    pub fn receive(&mut self, now: Timestamp) {
+        while self.next_search_at.is_some()
+            && let Some(search) = &mut self.search
+            && let Some(result) = search.reply.take()
+        {
             search.results.push(result);
             self.finish_if_complete(now);
         }

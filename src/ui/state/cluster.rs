@@ -21,6 +21,7 @@ use skep_triage::Problem;
 use crate::{
     actions::{ActionKind, KeyContext, action, chord::Chord},
     state::{
+        calls::ReplyHandler,
         effect::Effect,
         forwards::OpenForward,
         model::Model,
@@ -46,9 +47,7 @@ pub(crate) struct PopupMemory {
     pub files: Vec<DeployedFiles>,
     /// When the open page was last reloaded.
     pub page_loaded_at: Option<Timestamp>,
-    /// The pending request for the spec history of the service on the describe page.
-    pub history_request: Option<Token>,
-    /// The newest spec in that history, which names its author.
+    /// The newest stored spec of the service on the describe page, which names its author.
     pub newest_spec: Option<SpecVersion>,
 }
 
@@ -86,6 +85,7 @@ pub struct Cluster {
     pub(super) pending_copy: Option<crate::state::copying::PendingCopy>,
     pub(crate) requests: Vec<Request>,
     pub(crate) effects: Vec<Effect>,
+    pub(super) reply_handlers: Vec<ReplyHandler>,
     next_token: u64,
     /// True if the screen needs to be redrawn.
     pub(crate) dirty: bool,
@@ -125,6 +125,7 @@ impl Cluster {
             pending_copy: None,
             requests: Vec::new(),
             effects: Vec::new(),
+            reply_handlers: Vec::new(),
             next_token: 1,
             dirty: true,
         }
@@ -215,7 +216,7 @@ impl Cluster {
         self.effects.push(Effect::Session(self.no, command));
     }
 
-    /// Returns a new token for matching a request to its response.
+    /// Returns a new token for a log view, a forward, a job or a plugin.
     pub(crate) fn new_token(&mut self) -> Token {
         self.next_token += 1;
         Token(self.next_token)

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use skep_action::plan::{Approved, HostShellPlan, PluginPlan, ShellPlan};
+use skep_action::plan::{Approved, PluginPlan};
 use skep_cluster::grant::ClusterNo;
 use skep_session::{Command, LoginRequest, Token, access::ShellHandle, job::Job};
 use tokio::sync::oneshot;
@@ -32,10 +32,6 @@ pub enum Effect {
     Probe(ClusterNo),
     /// Runs a plugin.
     Plugin(Box<Approved<PluginPlan>>, PluginRun),
-    /// Starts a shell sized to fit the terminal.
-    Shell(ClusterNo, Token, Box<Approved<ShellPlan>>),
-    /// Like [`Self::Shell`], on a node's host.
-    HostShell(ClusterNo, Token, Approved<HostShellPlan>),
     /// Hands the terminal over to a shell until the shell exits.
     HandOver(ClusterNo, Box<ShellHandle>),
     /// Hands the terminal over to the user's editor until the editor exits.

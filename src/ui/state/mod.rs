@@ -1,6 +1,7 @@
 //! What the UI knows about one cluster: its model, its settings and its operations in progress.
 //! Nothing here knows about screens or popups.
 
+mod calls;
 pub(crate) mod cluster;
 pub(crate) mod column_layout;
 pub(crate) mod containers;

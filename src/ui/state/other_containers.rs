@@ -6,7 +6,9 @@ use skep_cluster::{
     NodeId, Timestamp,
     usage::{SAMPLE_STALE_AFTER, Sample},
 };
-use skep_session::Command;
+use skep_session::Session;
+
+use crate::state::cluster::Cluster;
 
 /// The time between a response and the next request.
 const INTERVAL: Duration = Duration::from_secs(4);
@@ -29,22 +31,22 @@ impl OtherContainers {
         let (_, at) = self.source.as_ref().filter(|(source, _)| source == node)?;
         Some(at.age(now))
     }
+}
 
-    /// Returns a request if the samples of `node` are due.
-    pub fn request(&mut self, node: &NodeId, now: Timestamp) -> Option<Command> {
-        if self.is_pending || self.age(node, now).is_some_and(|age| age < INTERVAL) {
-            return None;
+impl Cluster {
+    /// Samples the other containers of `node` if that is due.
+    pub(crate) fn sample_other_containers(&mut self, node: NodeId) {
+        let now = self.manager_now();
+        let others = &mut self.model.other_containers;
+        if others.is_pending || others.age(&node, now).is_some_and(|age| age < INTERVAL) {
+            return;
         }
-        self.is_pending = true;
-        Some(Command::SampleOtherContainers(node.clone()))
-    }
 
-    pub fn record(
-        &mut self,
-        node: NodeId,
-        samples: Option<Vec<(Arc<str>, Sample)>>,
-        now: Timestamp,
-    ) {
-        *self = Self { source: Some((node, now)), samples, is_pending: false };
+        others.is_pending = true;
+        let samples = self.call(Session::sample_other_containers, node.clone());
+        self.on_each(samples, move |cluster, samples| {
+            let source = Some((node.clone(), cluster.manager_now()));
+            cluster.model.other_containers = OtherContainers { source, samples, is_pending: false };
+        });
     }
 }

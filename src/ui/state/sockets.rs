@@ -3,8 +3,12 @@
 use std::collections::HashSet;
 
 use skep_action::follow::{ActionTracker, Phase};
-use skep_cluster::{Delta, ServiceId, evidence::Reading, wiring::SocketCheck};
-use skep_session::Command;
+use skep_cluster::{
+    Delta, ServiceId,
+    evidence::Reading,
+    wiring::{SocketCheck, SocketQuery},
+};
+use skep_session::Session;
 
 use crate::state::cluster::Cluster;
 
@@ -24,14 +28,19 @@ impl Cluster {
             let queries =
                 self.model.live().route_socket_queries(self.manager_now(), |s| new.contains(&s.id));
             if !queries.is_empty() {
-                let token = self.new_token();
-                self.send_command(Command::ReadSockets { token, queries, waits: true });
+                self.check_sockets(queries, true);
             }
         }
         self.checked_rollouts = done;
     }
 
-    pub(crate) fn handle_sockets(&mut self, checks: Vec<SocketCheck>) {
+    /// Warns about closed ports. With `waits`, a new task gets time to open them.
+    pub(super) fn check_sockets(&mut self, queries: Vec<SocketQuery>, waits: bool) {
+        let checks = self.call(Session::sockets, (queries, waits));
+        self.on_each(checks, Self::record_sockets);
+    }
+
+    fn record_sockets(&mut self, checks: Vec<SocketCheck>) {
         let warnings = self.model.live().closed_port_warnings(&checks);
         let now = self.manager_now();
         warnings.into_iter().for_each(|warning| self.show_warning(warning));

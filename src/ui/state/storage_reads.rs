@@ -1,8 +1,11 @@
 //! Requests the images, volumes and disk usage of nodes.
 
 use skep_base::text::pluralize;
-use skep_cluster::{NodeId, hosts::DiskScope};
-use skep_session::{Command, StorageRequest, Token};
+use skep_cluster::{
+    Delta, NodeId,
+    hosts::{DiskScope, NodeFacts},
+};
+use skep_session::{ImageListing, Reply, Session, StorageEvent};
 
 use crate::state::{cluster::Cluster, storage::DiskMeasurement};
 
@@ -33,22 +36,18 @@ impl Cluster {
         let now = self.now();
         let nodes = self.model.storage.images.take_due(nodes, now);
         if !nodes.is_empty() {
-            let token = self.new_token();
-            self.request_images(token, nodes, None);
+            let images = self.list_images(nodes, None);
+            self.on_each(images, Self::record_storage);
         }
     }
 
-    pub(crate) fn request_images(
+    pub(crate) fn list_images(
         &mut self,
-        token: Token,
         nodes: Vec<NodeId>,
         disk: Option<DiskScope>,
-    ) {
+    ) -> Reply<StorageEvent> {
         let services = self.model.live().services().map(|service| service.id.clone()).collect();
-        self.send_command(Command::Storage(
-            token,
-            StorageRequest::Images { nodes, services, disk },
-        ));
+        self.stream(Session::images, ImageListing { nodes, services, disk })
     }
 
     /// Reads the volumes of the nodes that have not been read recently.
@@ -57,9 +56,8 @@ impl Cluster {
         let now = self.now();
         let nodes = self.model.storage.volumes.take_due(nodes, now);
         if !nodes.is_empty() {
-            let request = StorageRequest::Volumes { nodes, with_sizes: false };
-            let token = self.new_token();
-            self.send_command(Command::Storage(token, request));
+            let volumes = self.stream(Session::volumes, (nodes, false));
+            self.on_each(volumes, Self::record_storage);
         }
     }
 
@@ -68,8 +66,8 @@ impl Cluster {
         let measurements = &mut self.model.storage.disk_measurements;
         let previous = measurements.insert(node.clone(), DiskMeasurement::InProgress);
         if !matches!(previous, Some(DiskMeasurement::InProgress)) {
-            let token = self.new_token();
-            self.send_command(Command::Storage(token, StorageRequest::DiskUsage(node)));
+            let usage = self.stream(Session::disk_usage, node);
+            self.on_each(usage, Self::record_storage);
         }
     }
 
@@ -81,10 +79,39 @@ impl Cluster {
             pluralize(nodes.len(), "node", "nodes")
         ));
         self.model.storage.measured_at = Some(self.manager_now());
-        let token = self.new_token();
-        self.send_command(Command::Storage(
-            token,
-            StorageRequest::Volumes { nodes, with_sizes: true },
-        ));
+        let volumes = self.stream(Session::volumes, (nodes, true));
+        self.on_each(volumes, Self::record_storage);
+    }
+
+    /// Stores the results of `reply` that have arrived.
+    pub(crate) fn receive_storage(&mut self, reply: &mut Reply<StorageEvent>) {
+        while let Some(event) = reply.take() {
+            self.record_storage(event);
+        }
+    }
+
+    fn record_storage(&mut self, event: StorageEvent) {
+        let now = self.manager_now();
+        let storage = &mut self.model.storage;
+        match event {
+            StorageEvent::Retained(retained) => storage.set_retained(retained),
+            StorageEvent::Images(node, images) => storage.set_images(node, images),
+            StorageEvent::Volumes(node, volumes) => storage.set_volumes(node, volumes),
+            StorageEvent::Containers(node, containers) => {
+                storage.containers.insert(node, containers);
+            }
+            StorageEvent::DiskUsage(node, DiskScope::Full, usage) => {
+                let measurement = DiskMeasurement::Finished(usage.map(Box::new), now);
+                storage.disk_measurements.insert(node, measurement);
+            }
+            StorageEvent::DiskUsage(node, _, usage) => {
+                storage.prune_usage.insert(node, usage);
+            }
+        }
+    }
+
+    pub(crate) fn record_node_facts(&mut self, facts: NodeFacts) {
+        let now = self.manager_now();
+        self.model.live_mut().apply(Delta::NodeFacts(facts.into()), now);
     }
 }

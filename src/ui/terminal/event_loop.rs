@@ -11,12 +11,8 @@ use crossterm::event::{Event as TermEvent, KeyCode, KeyEventKind, KeyModifiers};
 use skep_cluster::Timestamp;
 use skep_monitor::notify::hook;
 use skep_session::{
-    Command, LoginRequest, SessionEvent, Sessions,
-    access::ShellIo,
-    terminal::{
-        shell::terminal_size,
-        signals::{ExitSignals, JobControl, JobSignal, can_be_resumed},
-    },
+    LoginRequest, SessionEvent, Sessions,
+    terminal::signals::{ExitSignals, JobControl, JobSignal, can_be_resumed},
 };
 use tokio::{
     sync::mpsc::{UnboundedReceiver, UnboundedSender},
@@ -435,13 +431,6 @@ fn apply_background_effect(
         Effect::Session(cluster_index, command) => sessions.send(cluster_index, command),
         Effect::Open(cluster_index) => sessions.open(cluster_index),
         Effect::Probe(cluster_index) => sessions.probe(cluster_index),
-        Effect::Shell(cluster_index, token, approved) => {
-            let options = ShellIo { size: Some(terminal_size()), stdin: true };
-            sessions.send(cluster_index, Command::Shell(token, approved, options));
-        }
-        Effect::HostShell(cluster_index, token, approved) => {
-            sessions.send(cluster_index, Command::HostShell(token, approved, terminal_size()));
-        }
         effect => return Some(effect),
     }
     None

@@ -11,7 +11,7 @@ use crate::{
         self, ActionKind, KeyContext, Requirement, SortKey, action,
         views::{MultiClusterView, View},
     },
-    operate::pending::{Deferred, DeferredAction},
+    operate::pending::DeferredAction,
     popup::{
         Help, LinePrompt, Palette, Popup,
         prompts::{task::TaskPromptKind, transfer::TransferKind},
@@ -130,9 +130,9 @@ impl Workspace<'_> {
         self.screens.page_subject = outer;
     }
 
-    /// Continues the operation that waited for the tasks, if they have loaded.
+    /// Performs the action that waited for the tasks, if they have loaded.
     pub(crate) fn resume_deferred(&mut self) {
-        let Some(action) = self.operator().resume_deferred() else { return };
+        let Some(action) = self.pending.action.take() else { return };
         let pages = self.popups.extract_if(.., |popup| popup.is_page()).collect();
         self.leave_pages(pages, |workspace| {
             workspace.screens.page_subject = Some(action.under_cursor);
@@ -145,7 +145,9 @@ impl Workspace<'_> {
         if needs_tasks(act) && !self.cluster.model.live().is_loaded() {
             let under_cursor = self.view_state().subject().unwrap_or(Subject::Other);
             let action = DeferredAction { kind: act, selection: selection.to_vec(), under_cursor };
-            return self.operator().wait_for_tasks(Deferred::Action(action));
+            return self
+                .operator()
+                .wait_for_tasks(|operator| operator.pending.action = Some(action));
         }
 
         let availability = |to| Change::Node(NodeChange::Availability(to));

@@ -34,7 +34,9 @@ impl Workspace<'_> {
         match input {
             Input::Key(key) => {
                 self.cluster.notify_activity(now);
-                if self.pending.hold_key(key) {
+                if let Some(Popup::Waiting(waiting)) = self.popups.last_mut()
+                    && waiting.hold_key(key)
+                {
                     return;
                 }
                 self.cluster.toasts.dismiss(self.cluster.now());

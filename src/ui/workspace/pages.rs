@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use skep_action::{compose::StackSource, plan::assess_node_loss};
+use skep_action::plan::{ServiceHistory, assess_node_loss};
 use skep_base::text::clean;
 use skep_cluster::{ConfigId, NodeId, Subject};
-use skep_session::{Command, RawKind, Token};
+use skep_session::{Command, RawKind, Reply, Session};
 use skep_triage::{checks::reach::ReachQuery, evidence::Scope, explain::why};
 
 use crate::{
@@ -20,10 +20,13 @@ use crate::{
         },
     },
     screen::{
-        describe::compare::{self, Comparison},
-        problems::answer::Question,
+        describe::{
+            DocumentResult,
+            compare::{self, Comparison},
+        },
+        problems::answer::{Question, Trace},
     },
-    state::other_clusters::Request,
+    state::{cluster::Cluster, other_clusters::Request},
     workspace::Workspace,
 };
 
@@ -44,8 +47,8 @@ pub(crate) fn id_of(subject: &Subject) -> Option<String> {
     })
 }
 
-/// Returns the command that inspects an object, or `None` if it can't be inspected.
-fn inspect_command(subject: &Subject, token: Token) -> Option<Command> {
+/// Reads the document of an object. Returns `None` if the object has none.
+fn inspect(subject: &Subject, cluster: &mut Cluster) -> Option<Reply<DocumentResult>> {
     let kind = match subject {
         Subject::Service(_) => RawKind::Service,
         Subject::Node(_) => RawKind::Node,
@@ -54,12 +57,23 @@ fn inspect_command(subject: &Subject, token: Token) -> Option<Command> {
         Subject::Secret(_) => RawKind::Secret,
         Subject::Config(_) => RawKind::Config,
         Subject::Container(node, id) => {
-            return Some(Command::ContainerDocument(token, node.clone(), id.clone()));
+            return Some(cluster.call(Session::container_document, (node.clone(), id.clone())));
         }
         // Managers don't store these objects. They are derived from service specs.
         Subject::Volume(_) | Subject::Stack(_) | Subject::Other => return None,
     };
-    Some(Command::Raw(token, kind, id_of(subject)?))
+    Some(cluster.call(Session::raw_document, (kind, id_of(subject)?)))
+}
+
+/// Reads the stored specs of `subject` if it is a service.
+fn read_history(
+    subject: &Subject,
+    cluster: &mut Cluster,
+) -> Reply<Result<Box<ServiceHistory>, String>> {
+    match subject {
+        Subject::Service(id) => cluster.call(Session::versions, id.clone()),
+        _ => Reply::default(),
+    }
 }
 
 impl Workspace<'_> {
@@ -72,15 +86,13 @@ impl Workspace<'_> {
 
     pub(crate) fn describe_subject(&mut self, subject: Subject) {
         let title = self.subject_title(&subject);
-        let token = self.cluster.new_token();
-        let mut document = None;
-        match inspect_command(&subject, token) {
-            Some(command) => self.cluster.send_command(command),
+        let (document, reply) = match inspect(&subject, self.cluster) {
+            Some(reply) => (None, reply),
             // There is nothing to fetch for this object.
-            None => document = Some(Ok(Box::default())),
-        }
-        self.request_author(&subject);
-        let kind = PageKind::Describe { subject, document, token };
+            None => (Some(Ok(Box::default())), Reply::default()),
+        };
+        let history = read_history(&subject, self.cluster);
+        let kind = PageKind::Describe { subject, document, reply, history };
         self.popups.push(Popup::Page(Page::new(title, kind)));
     }
 
@@ -114,22 +126,22 @@ impl Workspace<'_> {
         if let Subject::Stack(name) = subject {
             return self.open_export(std::slice::from_ref(name));
         }
-        let token = self.cluster.new_token();
-        let Some(command) = inspect_command(subject, token) else {
+        let Some(reply) = inspect(subject, self.cluster) else {
             let key = self.cluster.key_hint(ActionKind::Describe);
             let message = format!("a {} has no YAML; press {key} to describe it", subject.kind());
             return self.cluster.show_toast(message);
         };
         let title = format!("{} · YAML", self.subject_title(subject));
-        let page = PageKind::Yaml { subject: subject.clone(), value: None, token };
+        let page = PageKind::Yaml { subject: subject.clone(), value: None, reply };
         self.popups.push(Popup::Page(Page::new(title, page)));
-        self.cluster.send_command(command);
     }
 
     /// Reloads the open describe page if its object has changed.
     pub(crate) fn refresh_page(&mut self) {
-        let Some(Popup::Page(page)) = self.popups.last() else { return };
-        let PageKind::Describe { subject, document: Some(Ok(document)), .. } = &page.kind else {
+        let Some(Popup::Page(page)) = self.popups.last_mut() else { return };
+        let PageKind::Describe { subject, document: Some(Ok(document)), reply, history } =
+            &mut page.kind
+        else {
             return;
         };
 
@@ -156,24 +168,8 @@ impl Workspace<'_> {
         }
         *last_reload = Some(now);
 
-        let subject = subject.clone();
-        let new_token = self.cluster.new_token();
-        if let Some(Popup::Page(Page { kind: PageKind::Describe { token, .. }, .. })) =
-            self.popups.last_mut()
-            && let Some(command) = inspect_command(&subject, new_token)
-        {
-            *token = new_token;
-            self.cluster.send_command(command);
-            self.request_author(&subject);
-        }
-    }
-
-    /// Requests the spec history of a service, which is the only record of who changed it.
-    fn request_author(&mut self, subject: &Subject) {
-        let Subject::Service(id) = subject else { return };
-        let token = self.cluster.new_token();
-        self.cluster.popup_memory.history_request = Some(token);
-        self.cluster.send_command(Command::Versions(token, id.clone()));
+        *reply = inspect(subject, self.cluster).unwrap_or_default();
+        *history = read_history(subject, self.cluster);
     }
 
     pub(crate) fn copy(&mut self) {
@@ -265,51 +261,45 @@ impl Workspace<'_> {
 
         let title =
             pair.each_ref().map(|id| store.name_of(&Subject::Config(id.clone()))).join(" → ");
-        let sides = pair.map(|id| (id, self.cluster.new_token()));
-        for (id, token) in &sides {
-            self.cluster.send_command(Command::Raw(*token, RawKind::Config, id.to_string()));
-        }
+        let sides = pair.map(|id| {
+            let document =
+                self.cluster.call(Session::raw_document, (RawKind::Config, id.to_string()));
+            (id, document)
+        });
         let kind = PageKind::Compare(Box::new(Comparison::new(sides)));
         self.popups.push(Popup::Page(Page::new(title, kind)));
     }
 
     /// Starts an investigation, and opens Problems with only those that involve `target`.
     pub(crate) fn open_why(&mut self, target: why::Target, at: Option<skep_cluster::Timestamp>) {
-        let token = self.cluster.new_token();
         let store = self.cluster.model.live();
         self.cluster.investigate(
             target.scope(store, Scope::default().since).around(at, self.cluster.manager_now()),
         );
-        self.cluster
-            .send_commands(target.request().map(|query| Command::Reach(token, query.into())));
+        let request = target.request().map(|query| Trace::start(query, self.cluster));
         self.go_to(View::Problems);
         self.set_filter("");
         self.screens.problems.question = Some(Question {
             target,
             at,
-            token,
             asked_at: self.cluster.manager_now(),
-            request: None,
+            request: request.unwrap_or_default(),
         });
     }
 
     /// Starts a trace, and opens the page that shows its result.
     pub(crate) fn open_reach(&mut self, query: ReachQuery) {
         let title = query.to_string();
-        let token = self.cluster.new_token();
-        self.cluster.send_command(Command::Reach(token, query.into()));
-        self.popups.push(Popup::Page(Page::new(title, PageKind::Reach { token, result: None })));
+        let trace = Trace::start(query, self.cluster);
+        self.popups.push(Popup::Page(Page::new(title, PageKind::Reach(trace))));
     }
 
     pub(crate) fn open_blast_radius(&mut self, id: NodeId) {
         let (_, mut query) = assess_node_loss(&id, self.cluster.model.live());
         query.nodes =
             self.cluster.accessible_nodes(Vec::from_iter(query.nodes)).into_iter().collect();
-        let token = self.cluster.new_token();
-        self.cluster.send_command(Command::Storage(
-            token,
-            skep_session::StorageRequest::Facts(query.into()),
-        ));
+        let facts = self.cluster.call(Session::node_facts, query);
+        self.cluster.on_each(facts, Cluster::record_node_facts);
         let title = format!("What if {} fails?", self.cluster.model.store().node_label(&id));
         self.popups.push(Popup::Page(Page::new(title, PageKind::BlastRadius(id))));
     }
@@ -355,21 +345,7 @@ impl Workspace<'_> {
             [name] => format!("stack {name} · Compose file"),
             _ => format!("stack {}", stacks.join(" → ")),
         };
-        let token = self.cluster.new_token();
-        let page = ExportPage::loading(token);
+        let page = ExportPage::read(stacks.iter().map(ToString::to_string).collect(), self.cluster);
         self.popups.push(Popup::Page(Page::new(title, PageKind::Export(Box::new(page)))));
-        let names = stacks.iter().map(ToString::to_string).collect();
-        self.cluster.send_command(Command::ReadStacks(token, names));
-    }
-
-    pub(crate) fn handle_stacks(&mut self, token: Token, result: Result<Vec<StackSource>, String>) {
-        let page = self.popups.iter_mut().find_map(|popup| match popup {
-            Popup::Page(Page { kind: PageKind::Export(page), .. }) if page.token == token => {
-                Some(page)
-            }
-            _ => None,
-        });
-        let Some(page) = page else { return };
-        page.set_stacks(result);
     }
 }

@@ -42,6 +42,7 @@ impl Workspace<'_> {
             PopupRequest::RestoreTheme(theme) => self.cluster.settings.appearance.theme = theme,
 
             PopupRequest::ShowToast(message) => self.cluster.show_toast(message),
+            PopupRequest::ShowStickyToast(message) => self.cluster.show_sticky_toast(message),
             PopupRequest::ShowWarning(message) => self.cluster.show_warning(message),
             PopupRequest::ShowUnboundKey(key) => self.cluster.show_unbound_key_hint(&key),
             PopupRequest::Copy { text, description, note } => {

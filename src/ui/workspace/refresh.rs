@@ -1,10 +1,34 @@
 //! Keeps what is on screen current, and requests the data that it needs.
 
-use crate::{actions::views::View, popup::Popup, workspace::Workspace};
+use crate::{
+    actions::views::View,
+    popup::Popup,
+    workspace::{Workspace, input::Input},
+};
 
 impl Workspace<'_> {
+    /// Lets everything that has started a call take the results that have arrived.
+    pub(crate) fn receive(&mut self) {
+        self.cluster.receive();
+        self.operator().receive();
+        if let Some(keys) = self.pending.typed_ahead.take() {
+            self.screens.clear_marks();
+            keys.into_iter().for_each(|key| self.handle_input(Input::Key(key), self.cluster.now()));
+        }
+
+        for popup in &mut *self.popups {
+            popup.behavior_mut().receive(self.cluster);
+        }
+        self.screens.preview.receive(self.cluster);
+        self.screens.errors.receive(self.cluster.manager_now());
+        if let Some(question) = &mut self.screens.problems.question {
+            question.request.receive(self.cluster.model.live());
+        }
+    }
+
     /// Refreshes open pages, plans and logs, and requests any data that they need.
     pub(crate) fn refresh(&mut self, is_shown: bool) {
+        self.operator().resume_returned();
         self.resume_deferred();
         self.refresh_page();
         self.refresh_plans();

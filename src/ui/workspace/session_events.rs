@@ -2,19 +2,16 @@
 
 use skep_cluster::Timestamp;
 use skep_session::{
-    Event, LogFrame, LogSourceId, Token,
-    access::NodeAccess,
-    lifecycle::{Reading, Runner},
+    Event, LogFrame, LogSourceId, Token, access::NodeAccess, lifecycle::Runner,
     observer::Notification,
 };
-use skep_triage::checks::reach::ReachReport;
 
 use crate::{
     operate::pending::Pending,
-    popup::{PageKind, Popup},
+    popup::Popup,
     screen::logs::LogPane,
     state::{demo_history, effect::Effect, operations::Operations, storage::Storage},
-    workspace::{Workspace, input::Input},
+    workspace::Workspace,
 };
 
 impl Workspace<'_> {
@@ -64,7 +61,8 @@ impl Workspace<'_> {
         };
         match event {
             // The observer has consumed these events.
-            Event::Connection(..)
+            Event::Reply(_)
+            | Event::Connection(..)
             | Event::Update(..)
             | Event::Managers(_)
             | Event::Usage(_)
@@ -82,61 +80,26 @@ impl Workspace<'_> {
             // The runner has consumed these.
             Event::Outcome(..)
             | Event::AuditFailed(..)
-            | Event::ReadBack(..)
+            | Event::ReadBack(_)
+            | Event::MaintenanceDocument(_)
             | Event::StackRemains(..) => {}
             Event::EvidenceCost(pause) => self.cluster.pause_follow_ups(pause),
-            Event::OtherContainers(node, samples) => {
-                let now = self.cluster.manager_now();
-                self.cluster.model.other_containers.record(node, samples, now);
-            }
             Event::Containers(node, containers) => {
                 let containers =
                     containers.map(|containers| (containers.items, containers.gaps.count));
                 self.cluster.model.set_containers(&node, containers);
             }
-
-            // Responses to the reads of operations
-            Event::Documents(token, result) => self.operator().handle_documents(token, result),
-            Event::ImageResolved(token, image) => {
-                self.operator().handle_reading(token, Reading::Image(image))
-            }
-            Event::TagsListed(token, tags) => self.operator().handle_tags(token, tags),
-            Event::TagsChecked(token, facts) => self.operator().handle_image_facts(token, facts),
-            Event::Swarm(settings) => self.operator().handle_swarm(settings),
-            Event::SwarmChanged(report) => self.operator().handle_swarm_report(*report),
-            Event::Versions(token, read) => self.operator().handle_spec_history(token, read),
-            Event::PastDeploys(token, read) => self.operator().handle_past_deploys(token, read),
-            Event::StackRecorded(token, recorded) => {
-                self.operator().stack_recorded(token, recorded)
-            }
-            Event::Refreshed(token, result) => self.handle_refreshed(token, result),
-            Event::Directory(token, names) => match self.popups.last_mut() {
-                Some(Popup::Arguments(form)) => form.handle_listing(token, &names),
-                Some(Popup::Content(prompt)) => prompt.complete(token, &names),
-                _ => {}
-            },
             Event::DeployedFiles(files) => self.operator().handle_deployed_files(files),
 
-            // Responses for pages
-            Event::Stacks(token, result) => self.handle_stacks(token, result),
-            Event::Raw(token, result) => self.handle_raw_document(token, result),
-            Event::Storage(token, event) => self.operator().handle_storage_event(token, *event),
-            Event::NetworkChecked(token, report) => {
-                self.operator().handle_network_report(token, report);
-            }
-            Event::Reached(token, report) => self.handle_reach_report(token, report),
-            Event::Sockets(_, checks) => self.cluster.handle_sockets(checks),
-
-            // Shells, forwards and jobs
-            Event::Shell(token, started) => self.operator().handle_shell_start(token, *started),
+            // Forwards and jobs
             Event::Forward(token, event) => self.operator().handle_forward_event(token, event),
-            Event::ExposedPorts(token, ports) => self.operator().handle_exposed_ports(token, ports),
             Event::JobReady(job) => {
                 self.cluster.effects.push(Effect::RunTask(self.cluster.no, job))
             }
             Event::Job(token, event) => self.operator().handle_job_event(token, event),
 
             // Writes and stored records
+            Event::SwarmChanged(report) => self.operator().handle_swarm_report(*report),
             Event::OrphanedShells(messages) | Event::InterruptedWrites(messages) => {
                 for message in messages {
                     self.cluster.show_warning(message);
@@ -156,10 +119,6 @@ impl Workspace<'_> {
                     log.push_search_update(token, &source, update);
                 }
             }
-            Event::Errors(token, result) if self.screens.errors.expects(token) => {
-                self.screens.errors.record(*result, self.cluster.manager_now());
-            }
-            Event::Errors(token, result) => self.cluster.record_release_errors(token, *result),
             Event::LogEnd(..) | Event::LogPause(..) => {}
             Event::LogGap(token, task, from, to) => {
                 if let Some(log) = self.log_for(token) {
@@ -171,16 +130,6 @@ impl Workspace<'_> {
                     log.followed.set_error(task, reason);
                 }
             }
-        }
-    }
-
-    /// Starts a confirmed plan if it still holds. Keys that were typed ahead apply only then, so
-    /// that none can answer a new plan.
-    fn handle_refreshed(&mut self, token: Token, result: Result<(), String>) {
-        let keys = self.pending.take_held_keys(token);
-        if self.operator().handle_refreshed(token, result) {
-            self.screens.clear_marks();
-            keys.into_iter().for_each(|key| self.handle_input(Input::Key(key), self.cluster.now()));
         }
     }
 
@@ -201,25 +150,6 @@ impl Workspace<'_> {
         }
     }
 
-    /// Passes the result of a trace to the page or the `:why` that has asked for it.
-    fn handle_reach_report(&mut self, token: Token, mut report: Result<ReachReport, String>) {
-        if let Ok(report) = &mut report {
-            report.add_logged_failures(self.cluster.model.live());
-        }
-
-        if let Some(Popup::Page(page)) =
-            self.popups.iter_mut().rfind(|p| matches!(p, Popup::Page(_)))
-            && let PageKind::Reach { token: pending, result } = &mut page.kind
-            && *pending == token
-        {
-            *result = Some(report);
-        } else if let Some(question) = &mut self.screens.problems.question
-            && question.token == token
-        {
-            question.request = Some(report);
-        }
-    }
-
     /// Discards plans, prompts and marks after the endpoint starts serving a different Swarm.
     fn forget_swarm(&mut self) {
         let had_plan = self.popups.iter().any(Popup::writes);
@@ -235,32 +165,5 @@ impl Workspace<'_> {
         let id: String = self.cluster.model.live().info().id.chars().take(12).collect();
         let plan_note = if had_plan { " The plan was discarded and nothing was sent." } else { "" };
         self.cluster.show_warning(format!("Now connected to a different Swarm ({id}).{plan_note}"));
-    }
-
-    fn handle_raw_document(
-        &mut self,
-        token: Token,
-        mut result: Result<Box<serde_json::Value>, String>,
-    ) {
-        for popup in &mut *self.popups {
-            let Popup::Page(page) = popup else { continue };
-            if let PageKind::Compare(comparison) = &mut page.kind {
-                match comparison.accept(token, result) {
-                    Some(other) => result = other,
-                    None => return,
-                }
-                continue;
-            }
-            match &mut page.kind {
-                PageKind::Yaml { value: slot, token: page_token, .. }
-                | PageKind::Describe { document: slot, token: page_token, .. }
-                    if *page_token == token =>
-                {
-                    *slot = Some(result);
-                    return;
-                }
-                _ => {}
-            }
-        }
     }
 }

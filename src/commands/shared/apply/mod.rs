@@ -26,7 +26,7 @@ use skep_config::FailOn;
 use skep_engine::connect::ClusterTarget;
 use skep_session::{
     Command, Needs,
-    direct::{DirectSession, ReadSources, WaitOptions, WriteSettings},
+    direct::{DirectSession, ReadOptions, WaitOptions, WriteSettings},
     lifecycle::{
         Attendance, ChangeRequest, Operation, OperationError, Proposal, Request, Runner, Scope,
         State,
@@ -111,7 +111,7 @@ impl ApplyArgs {
 pub(crate) struct PlanApplier<'cx> {
     cx: &'cx CommandContext<'cx>,
     pub session: DirectSession,
-    sources: ReadSources,
+    reads: ReadOptions,
     /// The operation that ran last, as it was when it sent its last writes.
     pub operation: Option<Operation>,
     /// Tracks the writes of that operation.
@@ -155,7 +155,7 @@ impl<'cx> PlanApplier<'cx> {
         let mut applier = Self {
             cx,
             session,
-            sources: read_sources(cx, wait.max_outage()),
+            reads: ReadOptions { timeout: wait.max_outage(), is_persistent: false },
             operation: None,
             runner: Runner::default(),
             wait,
@@ -256,7 +256,7 @@ impl<'cx> PlanApplier<'cx> {
         let refresh = async |session: &mut DirectSession| {
             session.refresh(|_| TaskScope::default()).await.map_err(|error| error.to_string())
         };
-        let refreshed = self.session.persist(self.sources.timeout, refresh);
+        let refreshed = self.session.persist(self.reads.timeout, refresh);
         self.signals.or_exit(refreshed).await?.map_err(Error::msg)
     }
 
@@ -270,7 +270,7 @@ impl<'cx> PlanApplier<'cx> {
             let outcome = match operation.state().clone() {
                 State::Reading(_) => {
                     let served =
-                        self.signals.or_exit(self.session.serve(operation, &self.sources)).await;
+                        self.signals.or_exit(self.session.serve(operation, &self.reads)).await;
                     served.inspect_err(|_| self.report_interruption(operation))?;
                     None
                 }
@@ -396,17 +396,11 @@ impl<'cx> PlanApplier<'cx> {
         self.wait = WaitOptions { timeout: Some(ROLLBACK_TIMEOUT), ..WaitOptions::default() };
         self.verification = None;
         // Neither a failed read nor a warning must leave a failed change in place.
-        self.sources.timeout = ROLLBACK_TIMEOUT;
-        self.sources.is_persistent = true;
+        self.reads.timeout = ROLLBACK_TIMEOUT;
+        self.reads.is_persistent = true;
         self.reviewer.yes = yes;
         self.reviewer.fail_on = FailOn::Never;
     }
-}
-
-/// Returns what the reads of an operation use. A confirmed plan waits `timeout` for its manager.
-pub(crate) fn read_sources(cx: &CommandContext<'_>, timeout: Duration) -> ReadSources {
-    let versions = cx.history.versions.clone();
-    ReadSources { versions, credentials: cx.credentials(), timeout, is_persistent: false }
 }
 
 /// Returns the outline of the operation's plan, with the values that standard output may show.

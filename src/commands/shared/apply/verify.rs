@@ -6,7 +6,6 @@ use anyhow::Result;
 use skep_cluster::{Service, Store};
 use skep_session::{
     Needs,
-    access::nodes::sockets::read_sockets,
     direct::{DirectSession, VerifyError},
 };
 use skep_triage::release::Verification;
@@ -119,6 +118,6 @@ async fn closed_port_warnings(
         return None;
     }
 
-    let sockets = read_sockets(session.nodes().clone(), queries, true).await;
+    let sockets = session.handle().sockets((queries, true)).await;
     session.evaluate(|store| store.closed_port_warnings(&sockets)).await.ok()
 }

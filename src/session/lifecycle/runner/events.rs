@@ -9,7 +9,7 @@ use skep_action::{
 use skep_cluster::{Store, Timestamp};
 
 use super::{Output, Report, Runner, StackOperation};
-use crate::{Command, Event, Token, lifecycle::State};
+use crate::{Command, Event, lifecycle::State};
 
 /// The minimum interval between attempts to read back an object.
 const READ_BACK_INTERVAL: Duration = Duration::from_secs(1);
@@ -23,7 +23,7 @@ impl Runner {
                 | Event::AuditFailed(..)
                 | Event::ReadBack(..)
                 | Event::StackRemains(..)
-                | Event::Documents(Token::MAINTENANCE, _)
+                | Event::MaintenanceDocument(_)
         )
     }
 
@@ -39,7 +39,7 @@ impl Runner {
                 self.record_audit_failure(&target, &message);
                 output.reports.push(Report::AuditFailed(message));
             }
-            Event::ReadBack(_, objects) => {
+            Event::ReadBack(objects) => {
                 self.is_reading_back = false;
                 for (target, found) in &objects {
                     let trackers = self.follows.iter_mut().chain(&mut self.lost_writes);
@@ -53,8 +53,8 @@ impl Runner {
                     tracker.record_remains(remains);
                 }
             }
-            Event::Documents(Token::MAINTENANCE, documents) => {
-                let document = documents.ok().and_then(|mut documents| documents.pop());
+            Event::MaintenanceDocument(document) => {
+                let document = document.map(|document| *document);
                 let tracker = self.maintenance.as_mut();
                 let plan = tracker.and_then(|t| t.handle_document(document, store, now));
                 output.commands.extend(plan.map(Command::Apply));
@@ -158,7 +158,7 @@ impl Runner {
         }
         self.is_reading_back = true;
         self.read_back_at = Some(now);
-        Some(Command::ReadBack(Token::READ_BACK, targets))
+        Some(Command::ReadBack(targets))
     }
 
     /// Reports the writes whose unknown outcome has become known, and has them audited.

@@ -16,14 +16,7 @@ use skep_cluster::{Store, Timestamp};
 
 pub use self::{progress::Progress, start::Busy};
 use super::{Operation, TargetOutcome};
-use crate::{Command, StackRequest, Token};
-
-impl Token {
-    /// Marks the request for the document that the next write of a drain or rebalance changes.
-    pub const MAINTENANCE: Self = Self(u64::MAX);
-    /// Marks the request for the objects whose writes have an unknown outcome.
-    pub const READ_BACK: Self = Self(u64::MAX - 1);
-}
+use crate::{Command, StackRequest};
 
 /// The operations that have been applied.
 #[derive(Clone, Debug, Default)]
@@ -144,8 +137,7 @@ impl Runner {
         // A drain derives its writes from the store, so stale data must not reach it.
         match &mut self.maintenance {
             Some(tracker) if is_current => {
-                let read = |target| Command::Documents(Token::MAINTENANCE, vec![target]);
-                output.commands.extend(tracker.update(store, now).map(read));
+                output.commands.extend(tracker.update(store, now).map(Command::ReadForMaintenance));
             }
             Some(tracker) => tracker.on_disconnect(now),
             None => {}

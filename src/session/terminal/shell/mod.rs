@@ -7,14 +7,15 @@ mod raw_mode;
 
 use std::io::{self, IsTerminal};
 
+use skep_action::plan::{Approved, HostShellPlan, ShellPlan};
 use tokio::signal::unix::{SignalKind, signal};
 
 pub use self::raw_mode::RawModeGuard;
 use self::{escape::Escape, input_buffer::InputBuffer, output_writer::OutputWriter};
 use super::stdin_reader::StdinReader;
 use crate::{
-    TerminalSize,
-    access::{ShellHandle, ShellInput, ShellIo, ShellOutcome, ShellOutput},
+    Session, TerminalSize,
+    access::{ShellError, ShellHandle, ShellInput, ShellIo, ShellOutcome, ShellOutput},
     terminal::signals::JobSignal,
 };
 
@@ -35,6 +36,21 @@ pub fn terminal_size() -> TerminalSize {
     let size = crossterm::terminal::size().ok().filter(|(columns, rows)| *columns > 0 && *rows > 0);
     let (columns, rows) = size.unwrap_or((80, 24));
     TerminalSize { columns, rows }
+}
+
+impl Session {
+    /// Starts a shell in a container, sized to fit the terminal.
+    pub async fn shell(self, approved: Approved<ShellPlan>) -> Result<ShellHandle, ShellError> {
+        self.start_shell(approved, ShellIo { size: Some(terminal_size()), stdin: true }).await
+    }
+
+    /// Like [`Self::shell`], on a node's host.
+    pub async fn host_shell(
+        self,
+        approved: Approved<HostShellPlan>,
+    ) -> Result<ShellHandle, ShellError> {
+        self.start_host_shell(approved, terminal_size()).await
+    }
 }
 
 /// Relays bytes between a command and skep's standard streams until the command exits.

@@ -2,19 +2,21 @@
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{Frame, layout::Rect};
-use skep_session::Token;
+use skep_session::Reply;
 
 use crate::{
     popup::{
+        WaitGuard,
         behavior::{PopupBehavior, Reaction},
         form::{
             draw,
             field::{Field, FieldKind, Name},
             purpose::Purpose,
         },
-        request::{OperatorRequest, PopupRequest},
+        request::OperatorRequest,
     },
     screen::screen_state::ScreenState,
+    state::cluster::Cluster,
     widget::line_editor::LineEditor,
 };
 
@@ -32,10 +34,10 @@ pub struct ArgumentForm {
     pub is_from_command: bool,
     /// The reason why the input or the plan was rejected.
     pub error: Option<String>,
-    /// The pending request while the Docker CLI reads the files of a deploy.
-    pub waiting: Option<Token>,
+    /// Set while the Docker CLI reads the files of a deploy.
+    pub waiting: Option<WaitGuard>,
     /// The pending directory listing.
-    pub listing: Option<Token>,
+    pub listing: Reply<Vec<String>>,
     /// True if that listing is for Tab. Otherwise, it is searched for a default file.
     is_completing: bool,
 }
@@ -51,7 +53,7 @@ impl ArgumentForm {
             is_from_command: false,
             error: None,
             waiting: None,
-            listing: None,
+            listing: Reply::default(),
             is_completing: false,
         }
     }
@@ -61,31 +63,16 @@ impl ArgumentForm {
         self.fields.iter().find(|field| field.name == name).map_or("", |f| f.input.text().trim())
     }
 
-    /// Handles the entries of the directory that was requested with `token`.
-    pub fn handle_listing(&mut self, token: Token, entries: &[String]) {
-        if self.listing.take_if(|pending| *pending == token).is_none() {
-            return;
-        }
-        if self.is_completing {
-            self.error =
-                (!self.fields[self.focus].complete(entries)).then(|| "No such file.".into());
-        } else if let Some(file) = self.purpose.default_file(entries)
-            && self.fields[0].input.text().is_empty()
-        {
-            self.fields[0].input = LineEditor::prefilled(file);
-        }
-    }
-
     fn move_focus(&mut self, offset: usize) {
         self.focus = (self.focus + offset) % self.fields.len();
         self.error = None;
-        self.listing = None;
+        self.listing = Reply::default();
     }
 
     fn mark_edited(&mut self) {
         self.is_edited = true;
         self.error = None;
-        self.listing = None;
+        self.listing = Reply::default();
     }
 }
 
@@ -93,14 +80,12 @@ impl PopupBehavior for ArgumentForm {
     fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
         let field = &mut self.fields[self.focus];
         match key.code {
-            KeyCode::Esc if !self.is_from_command && self.waiting.take().is_some() => {
-                return Reaction::stay_and(OperatorRequest::StopRecording);
-            }
+            KeyCode::Esc if !self.is_from_command && self.waiting.take().is_some() => {}
             KeyCode::Esc => return Reaction::Cancel,
             _ if self.waiting.is_some() => {}
             KeyCode::Enter => {
                 self.error = None;
-                self.listing = None;
+                self.listing = Reply::default();
                 match self.submit(below.cluster) {
                     Ok(reaction) => return reaction,
                     Err(error) => self.error = Some(error),
@@ -129,8 +114,16 @@ impl PopupBehavior for ArgumentForm {
         Reaction::Stay
     }
 
-    fn cancel(&mut self) -> Option<PopupRequest> {
-        self.waiting.map(|_| OperatorRequest::StopRecording.into())
+    fn receive(&mut self, _: &mut Cluster) {
+        let Some(entries) = self.listing.take() else { return };
+        if self.is_completing {
+            self.error =
+                (!self.fields[self.focus].complete(&entries)).then(|| "No such file.".into());
+        } else if let Some(file) = self.purpose.default_file(&entries)
+            && self.fields[0].input.text().is_empty()
+        {
+            self.fields[0].input = LineEditor::prefilled(file);
+        }
     }
 
     fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {

@@ -3,7 +3,7 @@
 use ratatui::text::Line;
 use skep_action::compose::{ConfigStyle, StackDiff, StackSource};
 use skep_config::Slot;
-use skep_session::Token;
+use skep_session::{Reply, Session};
 
 use crate::{
     popup::{ArgumentForm, Popup, Reaction, request::PopupRequest},
@@ -18,7 +18,7 @@ const MAX_LINES: usize = 10_000;
 /// The export of one stack, or the comparison of two.
 #[derive(Debug)]
 pub struct ExportPage {
-    pub token: Token,
+    reply: Reply<Result<Vec<StackSource>, String>>,
     content: Content,
 }
 
@@ -32,13 +32,12 @@ enum Content {
 }
 
 impl ExportPage {
-    /// Creates a page that waits for the response with `token`.
-    pub(crate) fn loading(token: Token) -> Self {
-        Self { token, content: Content::Loading }
+    pub(crate) fn read(stacks: Vec<String>, cluster: &mut Cluster) -> Self {
+        Self { reply: cluster.call(Session::stack_sources, stacks), content: Content::Loading }
     }
 
-    /// Shows the stacks that have been read.
-    pub(crate) fn set_stacks(&mut self, result: Result<Vec<StackSource>, String>) {
+    pub(super) fn receive(&mut self) {
+        let Some(result) = self.reply.take() else { return };
         self.content = match result.as_deref() {
             Ok([old, new]) => Content::Diff {
                 stacks: [old.stack.clone(), new.stack.clone()],

@@ -8,12 +8,12 @@ use ratatui::{
 };
 use skep_action::{
     compose::DriftOverride,
+    plan::ServiceHistory,
     spec::{mask_document, to_yaml},
 };
 use skep_cluster::{Drift, NodeId, Subject};
 use skep_config::Slot;
-use skep_session::Token;
-use skep_triage::checks::reach::ReachReport;
+use skep_session::Reply;
 
 use crate::{
     actions::{ACTIONS, Action, ActionKind, KeyContext, Requirement},
@@ -35,6 +35,7 @@ use crate::{
             compare::{self, Comparison},
             yaml_line,
         },
+        problems::answer::Trace,
         screen_state::ScreenState,
     },
     state::cluster::Cluster,
@@ -46,11 +47,17 @@ use crate::{
 #[derive(Debug)]
 pub enum PageKind {
     /// Details of an object. Most come from the live model, and the rest from `document`.
-    Describe { subject: Subject, document: Option<DocumentResult>, token: Token },
+    Describe {
+        subject: Subject,
+        document: Option<DocumentResult>,
+        reply: Reply<DocumentResult>,
+        /// The stored specs of a service, which are the only record of who changed it.
+        history: Reply<Result<Box<ServiceHistory>, String>>,
+    },
     /// The impact of losing a node, computed from the live model.
     BlastRadius(NodeId),
-    /// The trace of a connection or a request. The result is `None` while the trace runs.
-    Reach { token: Token, result: Option<Result<ReachReport, String>> },
+    /// The trace of a connection or a request.
+    Reach(Trace),
     /// A diff of two configs.
     Compare(Box<Comparison>),
     /// A stack as a Compose file, or a diff of two stacks.
@@ -64,7 +71,7 @@ pub enum PageKind {
     /// skep's API usage and performance.
     Stats,
     /// An object's API representation, shown as YAML.
-    Yaml { subject: Subject, value: Option<DocumentResult>, token: Token },
+    Yaml { subject: Subject, value: Option<DocumentResult>, reply: Reply<DocumentResult> },
 }
 
 /// A scrollable, read-only popup that fills the screen.
@@ -110,7 +117,7 @@ impl Page {
             | PageKind::Stats
             | PageKind::Live(_)
             | PageKind::Versions
-            | PageKind::Reach { .. }
+            | PageKind::Reach(_)
             | PageKind::Compare(_) => None,
         }
     }
@@ -167,6 +174,28 @@ impl Page {
 }
 
 impl PopupBehavior for Page {
+    fn receive(&mut self, cluster: &mut Cluster) {
+        if let PageKind::Describe { history, .. } = &mut self.kind
+            && let Some(history) = history.take()
+        {
+            let newest = history.ok().and_then(|history| history.versions.into_iter().next());
+            cluster.popup_memory.newest_spec = newest;
+        }
+
+        match &mut self.kind {
+            PageKind::Describe { document, reply, .. }
+            | PageKind::Yaml { value: document, reply, .. } => {
+                if let Some(result) = reply.take() {
+                    *document = Some(result);
+                }
+            }
+            PageKind::Reach(trace) => trace.receive(cluster.model.live()),
+            PageKind::Compare(comparison) => comparison.receive(),
+            PageKind::Export(export) => export.receive(),
+            _ => {}
+        }
+    }
+
     fn key(&mut self, key: &KeyEvent, view_state: ScreenState<'_>) -> Reaction {
         let cluster = view_state.cluster;
         let keymap = cluster.settings.keymap.for_subject(self.subject().as_ref());
@@ -333,7 +362,7 @@ impl PopupBehavior for Page {
             PageKind::BlastRadius(id) => {
                 describe::blast_radius_lines(cluster, id, body.width as usize)
             }
-            PageKind::Reach { result, .. } => {
+            PageKind::Reach(Trace { result, .. }) => {
                 describe::connectivity::reach_lines(cluster, result.as_ref(), body.width as usize)
             }
             PageKind::Compare(comparison) => {

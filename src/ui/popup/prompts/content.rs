@@ -9,13 +9,14 @@ use ratatui::{
 };
 use skep_action::plan::{Content, ContentAction, ContentKind, ContentRequest, ContentSource};
 use skep_config::Slot;
-use skep_session::{StackRequest, Token};
+use skep_session::{Reply, StackRequest};
 
 use crate::{
     pane::{draw_lines, popup},
     popup::{
+        WaitGuard,
         behavior::{PopupBehavior, Reaction, input_spans, open_external_editor, title},
-        request::{OperatorRequest, PopupRequest},
+        request::OperatorRequest,
     },
     screen::screen_state::ScreenState,
     state::{
@@ -51,10 +52,10 @@ pub struct ContentPrompt {
     /// The text that the editor opens, so that a canceled or rejected plan loses nothing.
     draft: EditorText,
     pub error: Option<String>,
-    /// The pending request for the plan.
-    pub waiting: Option<Token>,
+    /// Set while the plan is being prepared.
+    pub waiting: Option<WaitGuard>,
     /// The pending directory listing for path completion.
-    pub completing: Option<Token>,
+    pub completing: Reply<Vec<String>>,
     candidates: Vec<String>,
 }
 
@@ -75,7 +76,7 @@ impl ContentPrompt {
             draft: EditorText(current.to_owned()),
             error: None,
             waiting: None,
-            completing: None,
+            completing: Reply::default(),
             candidates: Vec::new(),
         }
     }
@@ -86,10 +87,7 @@ impl ContentPrompt {
     }
 
     /// Completes the file name before the cursor from `entries`, the entries of its directory.
-    pub fn complete(&mut self, token: Token, entries: &[String]) {
-        if self.completing.take_if(|pending| *pending == token).is_none() {
-            return;
-        }
+    fn complete(&mut self, entries: &[String]) {
         let prefix = self.split_path().1.to_owned();
         let matches = completions(&prefix, entries, false);
         self.file.insert(common_prefix(&matches).strip_prefix(&prefix).unwrap_or_default());
@@ -197,9 +195,7 @@ fn edited_content(kind: ContentKind, text: &str) -> Content {
 impl PopupBehavior for ContentPrompt {
     fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
         match key.code {
-            KeyCode::Esc if self.waiting.take().is_some() => {
-                return Reaction::stay_and(OperatorRequest::StopRecording);
-            }
+            KeyCode::Esc if self.waiting.take().is_some() => {}
             KeyCode::Esc => return Reaction::Cancel,
             _ if self.waiting.is_some() => {}
             KeyCode::Enter => return self.submit(below.cluster),
@@ -215,7 +211,7 @@ impl PopupBehavior for ContentPrompt {
             _ => {
                 if self.input().handle_key(key) {
                     self.error = None;
-                    self.completing = None;
+                    self.completing = Reply::default();
                     self.candidates.clear();
                 }
             }
@@ -245,8 +241,10 @@ impl PopupBehavior for ContentPrompt {
         self.plan(ContentSource::Inline(edited_content(self.kind, &self.draft.0)))
     }
 
-    fn cancel(&mut self) -> Option<PopupRequest> {
-        self.waiting.map(|_| OperatorRequest::StopRecording.into())
+    fn receive(&mut self, _: &mut Cluster) {
+        if let Some(entries) = self.completing.take() {
+            self.complete(&entries);
+        }
     }
 
     fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {

@@ -3,7 +3,7 @@
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{Frame, layout::Rect};
 use skep_action::plan::{ForwardPlan, ForwardRefusal, ForwardTarget};
-use skep_session::Token;
+use skep_session::Reply;
 
 use crate::{
     popup::{
@@ -26,8 +26,8 @@ const MAX_OFFERED_PORTS: usize = 8;
 /// A prompt that offers the ports that a task is known to use.
 #[derive(Debug)]
 pub struct ForwardPrompt {
-    /// Identifies the request for the ports that the container exposes.
-    pub token: Token,
+    /// The ports that the container exposes.
+    pub exposed: Reply<Option<Vec<u16>>>,
     target: ForwardTarget,
     known_ports: Vec<u16>,
     input: LineEditor,
@@ -35,15 +35,16 @@ pub struct ForwardPrompt {
 }
 
 impl ForwardPrompt {
-    pub fn new(token: Token, target: ForwardTarget, ports: Vec<u16>) -> Self {
+    pub fn new(target: ForwardTarget, ports: Vec<u16>) -> Self {
         let input = LineEditor::with_text("");
-        let mut prompt = Self { token, target, known_ports: Vec::new(), input, error: None };
+        let exposed = Reply::default();
+        let mut prompt = Self { exposed, target, known_ports: Vec::new(), input, error: None };
         prompt.offer(ports);
         prompt
     }
 
     /// Adds to the offered ports. The first is filled in unless the user has typed something.
-    pub fn offer(&mut self, ports: Vec<u16>) {
+    fn offer(&mut self, ports: Vec<u16>) {
         for port in ports {
             if !self.known_ports.contains(&port) && self.known_ports.len() < MAX_OFFERED_PORTS {
                 self.known_ports.push(port);
@@ -79,6 +80,12 @@ fn suggest(port: u16) -> String {
 }
 
 impl PopupBehavior for ForwardPrompt {
+    fn receive(&mut self, _: &mut Cluster) {
+        if let Some(Some(ports)) = self.exposed.take() {
+            self.offer(ports);
+        }
+    }
+
     fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
         match key.code {
             KeyCode::Esc => return Reaction::Cancel,

@@ -7,7 +7,7 @@ use skep_action::spec::image::image_of;
 use skep_base::{sort::SharedSort, text::pluralize};
 use skep_cluster::{Service, Store, TagError, TagList, image_parts, tags::order};
 use skep_config::Slot;
-use skep_session::Token;
+use skep_session::Reply;
 
 use crate::{
     popup::prompts::tag_shortlist::{MAX_ROWS, Shortlist, TagRow},
@@ -20,7 +20,7 @@ const MIN_NOTE_WIDTH: usize = 12;
 
 #[derive(Debug)]
 pub struct TagChoices {
-    pub token: Token,
+    pub reply: Reply<Result<TagList, TagError>>,
     repository: String,
     /// The tags in display order, or `None` until the registry has responded.
     list: Option<Result<TagList, TagError>>,
@@ -37,9 +37,9 @@ pub struct TagChoices {
 }
 
 impl TagChoices {
-    pub fn new(token: Token, repository: &str) -> Self {
+    pub fn new(reply: Reply<Result<TagList, TagError>>, repository: &str) -> Self {
         Self {
-            token,
+            reply,
             repository: repository.to_owned(),
             list: None,
             running: String::new(),

@@ -14,19 +14,17 @@ use skep_action::{
 };
 use skep_cluster::{Mode, Service, Store, Subject, image_parts};
 use skep_config::Slot;
-use skep_session::{
-    Token,
-    lifecycle::{ChangeRequest, Scope},
-};
+use skep_session::lifecycle::{ChangeRequest, Scope};
 
 use crate::{
     actions::{ActionKind, KeyContext},
     pane::{draw_lines, popup},
     popup::{
+        WaitGuard,
         behavior::{PopupBehavior, Reaction, input_spans, key_hints, title},
         form::FormPurpose,
         prompts::tag_choices::TagChoices,
-        request::{OperatorRequest, PopupRequest},
+        request::OperatorRequest,
     },
     screen::screen_state::ScreenState,
     state::cluster::Cluster,
@@ -58,8 +56,8 @@ pub struct ValuePrompt {
     pub input: LineEditor,
     /// The error from parsing the input or fetching the targets.
     pub error: Option<String>,
-    /// Identifies the pending request for the targets' specs.
-    pub pending_request: Option<Token>,
+    /// Set while the targets' specs are being read.
+    pub pending_request: Option<WaitGuard>,
     /// The tags to choose an image from.
     pub tags: Option<TagChoices>,
 }
@@ -221,8 +219,14 @@ impl PopupBehavior for ValuePrompt {
         Reaction::Stay
     }
 
-    fn cancel(&mut self) -> Option<PopupRequest> {
-        Some(OperatorRequest::CancelRead.into())
+    fn receive(&mut self, cluster: &mut Cluster) {
+        let store = cluster.model.live();
+        if let Some(tags) = &mut self.tags
+            && let Some(service) = self.targets.first().and_then(|t| store.service(t.service()?))
+            && let Some(result) = tags.reply.take()
+        {
+            tags.set_result(result, service, store);
+        }
     }
 
     fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {
@@ -262,7 +266,7 @@ impl PopupBehavior for ValuePrompt {
         let mut line = vec![Span::styled(label, cluster.style(Slot::Dim))];
         let max_width = inner.width.saturating_sub(label.len() as u16);
         line.extend(input_spans(cluster, &self.input, max_width));
-        let below = match (self.pending_request, self.kind) {
+        let below = match (&self.pending_request, self.kind) {
             (Some(_), _) => Line::styled(" loading…", cluster.style(Slot::Busy)),
             (_, PromptKind::Labels) => {
                 let hint = " space-separated key=value pairs; omitted labels are removed";

@@ -9,6 +9,7 @@ use ratatui::{Frame, layout::Rect};
 use skep_action::plan::{ApprovedSwarmChange, SwarmChange, TokenRotation};
 use skep_cluster::{JoinRole, SwarmSettings};
 use skep_config::Slot;
+use skep_session::{Reply, Session};
 
 use crate::{
     actions::{ActionKind, KeyContext},
@@ -33,7 +34,8 @@ const MAX_WIDTH: u16 = 140;
 #[derive(Debug, Default)]
 pub struct SwarmPopup {
     /// The settings or the reason why they can't be read, or `None` while they are loading.
-    pub settings: Option<Result<Box<SwarmSettings>, String>>,
+    settings: Option<Result<Box<SwarmSettings>, String>>,
+    reply: Reply<Result<Box<SwarmSettings>, String>>,
     is_revealed: bool,
     /// The progress or the result of the latest change.
     status: Option<(String, Slot)>,
@@ -43,6 +45,10 @@ pub struct SwarmPopup {
 }
 
 impl SwarmPopup {
+    pub(crate) fn reload(&mut self, cluster: &mut Cluster) {
+        self.reply = cluster.call(Session::swarm_settings, ());
+    }
+
     /// Returns true if a change is being prepared.
     pub fn has_dialog(&self) -> bool {
         self.dialog.is_some()
@@ -144,6 +150,12 @@ fn toast(message: String) -> Reaction {
 }
 
 impl PopupBehavior for SwarmPopup {
+    fn receive(&mut self, _: &mut Cluster) {
+        if let Some(settings) = self.reply.take() {
+            self.settings = Some(settings);
+        }
+    }
+
     fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
         let cluster = below.cluster;
         let approved = match &mut self.dialog {

@@ -9,7 +9,7 @@ use skep_action::spec::{DiffLine, Mark, text_diff};
 use skep_base::text::{clean, format_bytes, pluralize};
 use skep_cluster::{Config, ConfigId, Store, rotation_base_name};
 use skep_config::Slot;
-use skep_session::Token;
+use skep_session::Reply;
 
 use crate::{
     names::order::natural_cmp,
@@ -31,8 +31,7 @@ const MAX_LINE_WIDTH: usize = 4_000;
 #[derive(Debug)]
 struct Side {
     id: ConfigId,
-    /// Identifies the request for the config's content.
-    token: Token,
+    reply: Reply<DocumentResult>,
     fetched: Option<DocumentResult>,
 }
 
@@ -59,22 +58,21 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    /// Creates a comparison that waits for the responses to the given requests.
-    pub fn new(sides: [(ConfigId, Token); 2]) -> Self {
-        let sides = sides.map(|(id, token)| Side { id, token, fetched: None });
+    /// Creates a comparison that waits for the documents of both configs.
+    pub fn new(sides: [(ConfigId, Reply<DocumentResult>); 2]) -> Self {
+        let sides = sides.map(|(id, reply)| Side { id, reply, fetched: None });
         Self { sides, difference: None }
     }
 
-    /// Stores a fetched config. Returns it to the caller if `token` belongs to another request.
-    pub fn accept(&mut self, token: Token, fetched: DocumentResult) -> Option<DocumentResult> {
-        let Some(side) = self.sides.iter_mut().find(|side| side.token == token) else {
-            return Some(fetched);
-        };
-        side.fetched = Some(fetched);
-        if let [Some(Ok(old)), Some(Ok(new))] = self.sides.each_ref().map(|side| &side.fetched) {
-            self.difference = Some(difference(old, new));
+    pub fn receive(&mut self) {
+        for side in &mut self.sides {
+            if let Some(document) = side.reply.take() {
+                side.fetched = Some(document);
+            }
         }
-        None
+        if let [Some(Ok(old)), Some(Ok(new))] = self.sides.each_ref().map(|side| &side.fetched) {
+            self.difference.get_or_insert_with(|| difference(old, new));
+        }
     }
 }
 
@@ -278,13 +276,17 @@ mod tests {
     }
 
     #[test]
-    fn response_with_unknown_token_is_returned() {
-        let id = |name: &str| ConfigId::from(name);
-        let mut pair = Comparison::new([(id("a"), Token(1)), (id("b"), Token(2))]);
-        assert!(pair.accept(Token(3), Err("x".into())).is_some());
-        assert!(pair.accept(Token(2), Ok(Box::new(document(b"b")))).is_none());
-        assert_eq!(pair.difference, None, "one config is still loading");
-        assert!(pair.accept(Token(1), Ok(Box::new(document(b"a")))).is_none());
-        assert!(matches!(pair.difference, Some(Difference::Lines { .. })));
+    fn difference_waits_for_both_configs() {
+        let (old, old_reply) = Reply::channel();
+        let (new, new_reply) = Reply::channel();
+        let mut pair = Comparison::new([("a".into(), old_reply), ("b".into(), new_reply)]);
+        let mut deliver = |event| {
+            let skep_session::Event::Reply(result) = event else { panic!("{event:?}") };
+            result.deliver();
+            pair.receive();
+            matches!(pair.difference, Some(Difference::Lines { .. }))
+        };
+        assert!(!deliver(new.reply(Ok(Box::new(document(b"b"))))), "one config is still loading");
+        assert!(deliver(old.reply(Ok(Box::new(document(b"a"))))));
     }
 }

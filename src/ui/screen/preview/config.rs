@@ -4,9 +4,12 @@ use base64::Engine as _;
 use serde_json::Value;
 use skep_action::spec::mask_file;
 use skep_cluster::ConfigId;
-use skep_session::{Command, RawKind, Token};
+use skep_session::{RawKind, Reply, Session};
 
-use crate::{screen::describe::summary::ConfigContent, state::cluster::Cluster};
+use crate::{
+    screen::describe::{DocumentResult, summary::ConfigContent},
+    state::cluster::Cluster,
+};
 
 /// The size of the largest config that is read without being asked for.
 const MAX_BYTES: u64 = 64 << 10;
@@ -15,8 +18,7 @@ pub(crate) const MAX_LINE_CHARS: usize = 500;
 
 /// A config's content, which never changes and is therefore read once.
 pub(super) struct PreviewedConfig {
-    /// The token of the request, until its response has arrived.
-    pub pending: Option<Token>,
+    reply: Reply<DocumentResult>,
     pub content: ConfigContent,
 }
 
@@ -24,17 +26,18 @@ impl PreviewedConfig {
     pub fn read(id: &ConfigId, cluster: &mut Cluster) -> Self {
         let config = cluster.model.store().config(id.as_str());
         if config.is_some_and(|config| config.size > MAX_BYTES) {
-            return Self { pending: None, content: Err("Too large for the preview.".into()) };
+            let content = Err("Too large for the preview.".into());
+            return Self { reply: Reply::default(), content };
         }
 
-        let token = cluster.new_token();
-        cluster.send_command(Command::Raw(token, RawKind::Config, id.to_string()));
-        Self { pending: Some(token), content: Err("loading…".into()) }
+        let reply = cluster.call(Session::raw_document, (RawKind::Config, id.to_string()));
+        Self { reply, content: Err("loading…".into()) }
     }
 
-    pub fn accept(&mut self, response: Result<Box<Value>, String>) {
-        self.pending = None;
-        self.content = response.and_then(|document| masked_lines(&document));
+    pub fn receive(&mut self) {
+        if let Some(document) = self.reply.take() {
+            self.content = document.and_then(|document| masked_lines(&document));
+        }
     }
 }
 

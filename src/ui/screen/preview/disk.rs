@@ -9,7 +9,7 @@ use skep_cluster::{
     hosts::{Disk, DiskScope},
 };
 use skep_config::Slot;
-use skep_session::{Command, StorageRequest, Token};
+use skep_session::{Reply, Session, StorageEvent};
 
 use crate::{
     actions::ActionKind,
@@ -31,7 +31,7 @@ const FIGURES_WIDTH: usize = 39;
 pub(super) struct DiskTab {
     node: NodeId,
     /// The requests of the measurement that this tab has started, and their time.
-    requests: Option<([Token; 2], Timestamp)>,
+    requests: Option<([Reply<StorageEvent>; 2], Timestamp)>,
     is_canceled: bool,
 }
 
@@ -70,20 +70,22 @@ impl DiskTab {
     pub fn measure(&mut self, cluster: &mut Cluster) {
         self.cancel(cluster);
         let nodes = vec![self.node.clone()];
-        let tokens = [cluster.new_token(), cluster.new_token()];
-        cluster.request_images(tokens[0], nodes.clone(), Some(DiskScope::Full));
-        cluster.send_command(Command::Storage(
-            tokens[1],
-            StorageRequest::Data { nodes, with_sizes: false },
-        ));
+        let images = cluster.list_images(nodes.clone(), Some(DiskScope::Full));
+        let data = cluster.stream(Session::volumes_and_containers, (nodes, false));
 
         cluster
             .model
             .storage
             .disk_measurements
             .insert(self.node.clone(), DiskMeasurement::InProgress);
-        self.requests = Some((tokens, cluster.manager_now()));
+        self.requests = Some(([images, data], cluster.manager_now()));
         self.is_canceled = false;
+    }
+
+    pub fn receive(&mut self, cluster: &mut Cluster) {
+        if let Some((replies, _)) = &mut self.requests {
+            replies.iter_mut().for_each(|reply| cluster.receive_storage(reply));
+        }
     }
 
     /// Stops the measurement. Returns false if none is in progress.
@@ -91,9 +93,7 @@ impl DiskTab {
         if !self.is_measuring(cluster) {
             return false;
         }
-        for token in self.requests.take().into_iter().flat_map(|(tokens, _)| tokens) {
-            cluster.send_command(Command::Storage(token, StorageRequest::Cancel));
-        }
+        self.requests = None;
         cluster.model.storage.disk_measurements.remove(&self.node);
         self.is_canceled = true;
         true
@@ -142,7 +142,7 @@ impl DiskTab {
     fn explain_absence(&self, cluster: &Cluster) -> (String, Slot) {
         let model = &cluster.model;
         let key = cluster.key_hint(ActionKind::MeasureVolumes);
-        match (model.storage.disk_measurements.get(&self.node), self.requests) {
+        match (model.storage.disk_measurements.get(&self.node), &self.requests) {
             (Some(DiskMeasurement::Finished(Err(reason), _)), _) => {
                 (format!("The disk can't be measured: {reason}. Press {key} to retry."), Slot::Warn)
             }

@@ -13,12 +13,13 @@ mod rollout;
 use std::{cell::Cell, time::Duration};
 
 use ratatui::layout::Rect;
+use skep_action::plan::ServiceHistory;
 use skep_base::sort::SharedSort;
 use skep_cluster::{
     NodeId, Service, Subject, Timestamp, logs::SourceError, spec::SpecVersion,
     usage::USAGE_HISTORY_LEN,
 };
-use skep_session::{Command, Event, Token};
+use skep_session::{Event, Reply, Session};
 use skep_triage::{
     facts::sites::SiteTraffic,
     release::{has_recent_rollout, has_versions_to_compare},
@@ -115,8 +116,9 @@ pub(crate) struct Preview {
     pub has_charts_beside: Cell<bool>,
     /// The service's stored specs, newest first.
     specs: Vec<SpecVersion>,
-    /// The latest request for `specs`, and the version of the service at that time.
-    specs_request: Option<(Token, u64)>,
+    specs_reply: Reply<Result<Box<ServiceHistory>, String>>,
+    /// The version of the service when `specs` were last requested.
+    specs_version: Option<u64>,
 }
 
 impl Preview {
@@ -298,9 +300,7 @@ impl Preview {
         if let Some(mut log) = self.log.take() {
             log.update(false, cluster);
         }
-        if let Some(rollout) = self.rollout.take() {
-            rollout.stop(cluster);
-        }
+        self.rollout = None;
         self.close_disk_tab(cluster);
         // Keys must not act on another object that has slipped under the hidden cursor.
         let subject = subjects.first();
@@ -311,7 +311,8 @@ impl Preview {
         self.config = None;
         self.traffic = None;
         self.specs = Vec::new();
-        self.specs_request = None;
+        self.specs_reply = Reply::default();
+        self.specs_version = None;
         self.settles_at = subject.is_some().then(|| cluster.now().saturating_add(SETTLE_TIME));
         self.subjects = subjects;
     }
@@ -324,9 +325,7 @@ impl Preview {
         if self.tab() == Tab::Disk {
             self.disk.get_or_insert_with(|| DiskTab::open(&node, cluster)).update(cluster);
         } else if self.tab() == Tab::Tasks && is_connected {
-            let now = cluster.manager_now();
-            let request = cluster.model.other_containers.request(&node, now);
-            cluster.send_commands(request);
+            cluster.sample_other_containers(node);
         }
     }
 
@@ -349,11 +348,7 @@ impl Preview {
             let periods = [FIGURES_PERIOD, charts::PERIOD];
             self.traffic = SiteTraffic::of_service(store, &id, periods, USAGE_HISTORY_LEN);
         }
-        if let Some(ended) =
-            self.rollout.take_if(|rollout| !is_compared || !rollout.comparison.leads_to(service))
-        {
-            ended.stop(cluster);
-        }
+        self.rollout.take_if(|rollout| !is_compared || !rollout.comparison.leads_to(service));
         if is_compared && self.rollout.is_none() {
             self.rollout = Rollout::new(&id, cluster);
         }
@@ -366,15 +361,25 @@ impl Preview {
                 .flat_map(|log| log.writers.values_mut())
                 .for_each(|writer| writer.version = None),
         }
-        let has_specs = self.specs_request.is_some_and(|(_, requested)| requested == version);
-        if self.tab() == Tab::Changes && !has_specs && cluster.is_live() {
-            let token = cluster.new_token();
-            self.specs_request = Some((token, version));
-            cluster.send_command(Command::Versions(token, id));
+        if self.tab() == Tab::Changes && self.specs_version != Some(version) && cluster.is_live() {
+            self.specs_version = Some(version);
+            self.specs_reply = cluster.call(Session::versions, id);
         }
     }
 
-    /// Applies `event` if it responds to a request of the preview. Returns any other event.
+    /// Takes the results of the preview's calls.
+    pub fn receive(&mut self, cluster: &mut Cluster) {
+        let now = cluster.manager_now();
+        self.errors.receive(now);
+        self.rollout.iter_mut().for_each(|rollout| rollout.receive(now));
+        self.config.iter_mut().for_each(PreviewedConfig::receive);
+        self.disk.iter_mut().for_each(|disk| disk.receive(cluster));
+        if let Some(history) = self.specs_reply.take() {
+            self.specs = history.map(|history| history.versions).unwrap_or_default();
+        }
+    }
+
+    /// Applies `event` if it belongs to the log of the preview. Returns any other event.
     pub fn handle_event(&mut self, event: Event, now: Timestamp) -> Option<Event> {
         let is_for_log = |token| self.log.as_ref().is_some_and(|log| log.pane.token == token);
         match event {
@@ -392,24 +397,6 @@ impl Preview {
             }
             Event::LogError(token, task, reason) if is_for_log(token) => {
                 self.log.as_mut()?.pane.followed.set_error(task, reason)
-            }
-            Event::Errors(token, result) if self.errors.expects(token) => {
-                self.errors.record(*result, now)
-            }
-            Event::Errors(token, result)
-                if self.rollout.as_ref().is_some_and(|rollout| rollout.token == token) =>
-            {
-                self.rollout.as_mut()?.comparison.errors.record(*result, now);
-            }
-            Event::Versions(token, history)
-                if self.specs_request.is_some_and(|(own, _)| own == token) =>
-            {
-                self.specs = history.map(|history| history.versions).unwrap_or_default();
-            }
-            Event::Raw(token, response)
-                if self.config.as_ref().is_some_and(|config| config.pending == Some(token)) =>
-            {
-                self.config.as_mut()?.accept(response);
             }
             other => return Some(other),
         }

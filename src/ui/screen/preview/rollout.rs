@@ -9,11 +9,11 @@ use skep_cluster::{
     logs::{LineKind, ParsedLine, RequestLog, ansi},
 };
 use skep_config::Slot;
-use skep_session::{Command, LogSourceId, Token};
+use skep_session::{LogSourceId, Reply, Session};
 use skep_triage::{
     evidence::Purpose,
     facts::{
-        errors::health_paths,
+        errors::{ServiceErrors, health_paths},
         sites::{Figures, SiteTraffic},
     },
     release::{Version, VersionComparison},
@@ -31,24 +31,24 @@ const MAX_BAR_CELLS: usize = 6;
 const MIN_QUOTE_WIDTH: usize = 20;
 
 pub(super) struct Rollout {
-    pub token: Token,
     pub comparison: VersionComparison,
     /// The name of each version of the comparison.
     names: Vec<String>,
     refreshed_at: Option<Timestamp>,
+    errors: Reply<ServiceErrors>,
 }
 
 impl Rollout {
-    pub fn new(id: &ServiceId, cluster: &mut Cluster) -> Option<Self> {
-        let token = cluster.new_token();
+    pub fn new(id: &ServiceId, cluster: &Cluster) -> Option<Self> {
         let store = cluster.model.live();
         let comparison = VersionComparison::new(store.service(id)?, store, cluster.manager_now());
-        Some(Self { token, comparison, names: Vec::new(), refreshed_at: None })
+        Some(Self { comparison, names: Vec::new(), refreshed_at: None, errors: Reply::default() })
     }
 
-    pub fn stop(self, cluster: &mut Cluster) {
-        let is_reading = self.comparison.errors.is_reading();
-        cluster.send_commands(is_reading.then_some(Command::StopReadingErrors(self.token)));
+    pub fn receive(&mut self, now: Timestamp) {
+        if let Some(errors) = self.errors.take() {
+            self.comparison.errors.record(errors, now);
+        }
     }
 
     /// Refreshes the comparison, and labels the lines of `log` with their versions.
@@ -79,7 +79,7 @@ impl Rollout {
             && cluster.is_live()
             && let Some(query) = self.comparison.next_query(store, now)
         {
-            cluster.send_command(Command::ReadErrors(self.token, vec![query], Purpose::FollowUp));
+            self.errors = cluster.stream(Session::errors, (vec![query], Purpose::FollowUp));
         }
     }
 

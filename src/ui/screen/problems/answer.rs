@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use skep_cluster::{Subject, Timestamp};
-use skep_session::Token;
+use skep_cluster::{Store, Subject, Timestamp};
+use skep_session::{Reply, Session};
 use skep_triage::{
     Context, NextStep, Problem, Severity,
-    checks::reach::ReachReport,
+    checks::reach::{ReachQuery, ReachReport},
     evidence::Scope,
     explain::{
         differences::Difference,
@@ -21,11 +21,32 @@ pub(crate) struct Question {
     pub target: Target,
     /// The value of `--at`.
     pub at: Option<Timestamp>,
-    pub token: Token,
     /// The time of the question, on the manager's clock.
     pub asked_at: Timestamp,
-    /// For a URL, the result of its trace. It is `None` while the trace runs.
-    pub request: Option<Result<ReachReport, String>>,
+    /// For a URL, the trace of a request.
+    pub request: Trace,
+}
+
+/// The trace of a connection or a request.
+#[derive(Debug, Default)]
+pub struct Trace {
+    reply: Reply<Result<ReachReport, String>>,
+    /// The result, or `None` while the trace runs.
+    pub result: Option<Result<ReachReport, String>>,
+}
+
+impl Trace {
+    pub(crate) fn start(query: ReachQuery, cluster: &mut Cluster) -> Self {
+        Self { reply: cluster.call(Session::reach, query), result: None }
+    }
+
+    pub(crate) fn receive(&mut self, store: &Store) {
+        let Some(mut result) = self.reply.take() else { return };
+        if let Ok(report) = &mut result {
+            report.add_logged_failures(store);
+        }
+        self.result = Some(result);
+    }
 }
 
 /// A selectable part of an answer, ordered from top to bottom.
@@ -73,7 +94,7 @@ impl Answer {
             _ if question.is_some() => cluster.problems(),
             _ => return Self { chain, steps, ..Self::default() },
         };
-        let request = question.and_then(|question| question.request.as_ref());
+        let request = question.and_then(|question| question.request.result.as_ref());
         let report = request.and_then(|result| result.clone().ok());
         let scope = target
             .scope(cx.store, Scope::default().since)

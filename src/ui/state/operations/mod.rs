@@ -9,25 +9,26 @@ pub(crate) mod tracking;
 
 use skep_action::{
     follow::ActionTracker,
-    plan::{OriginalPolicy, cleanup::CleanupProgress, maintenance::Maintenance},
+    plan::{
+        OriginalPolicy,
+        cleanup::{CleanupProgress, RemovalReport},
+        maintenance::Maintenance,
+    },
 };
 use skep_cluster::{DataKind, Store};
 use skep_session::{
-    Token,
+    Reply,
     lifecycle::{Operation, Runner, StackOperation},
 };
+use skep_triage::release::FollowedRequests;
 
-use crate::state::operations::{
-    jobs::BackgroundJob,
-    releases::{Release, ReleaseRequests},
-    successes::Successes,
-};
+use crate::state::operations::{jobs::BackgroundJob, releases::Release, successes::Successes};
 
 /// A removal of images or of a volume that has been sent.
 pub(crate) struct CleanupOperation {
-    pub token: Token,
     pub title: String,
     pub progress: CleanupProgress,
+    pub reports: Reply<RemovalReport>,
 }
 
 /// The actions that are in progress, or have finished and were not dismissed.
@@ -41,7 +42,8 @@ pub(crate) struct Operations {
     pub searched_revision: u64,
     /// The rollouts among those actions, whose logs are watched for new errors.
     pub releases: Vec<Release>,
-    pub release_requests: Vec<ReleaseRequests>,
+    /// The requests that depend on the services of each action.
+    pub release_requests: Vec<FollowedRequests>,
     /// The jobs that run in the background, or have finished there.
     pub jobs: Vec<BackgroundJob>,
     /// The graceful drains and rebalances whose labels are in the cluster.

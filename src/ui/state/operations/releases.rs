@@ -7,11 +7,11 @@ use skep_action::{
 use skep_base::text::pluralize;
 use skep_cluster::{ServiceId, Timestamp};
 use skep_config::Slot;
-use skep_session::{Command, Token};
+use skep_session::{Command, Session};
 use skep_triage::{
-    evidence::Purpose,
+    evidence::{BACKGROUND_TIME_LIMIT, Batch, Purpose},
     facts::{
-        errors::{LoggedError, ServiceErrors},
+        errors::{ErrorQuery, LoggedError},
         sites::site_tally,
     },
     release::{FollowedRequests, FollowedRollout, ReleaseRead, ReleaseWatch, RequestVerdict},
@@ -25,42 +25,13 @@ const MAX_LISTED_ERRORS: usize = 2;
 /// A rollout whose errors are watched.
 pub(crate) struct Release {
     rollout: FollowedRollout,
-    /// Identifies the responses for this rollout.
-    token: Token,
+    /// When the watch started. It distinguishes the results for an earlier rollout of the service.
+    watched_since: Timestamp,
 }
 
 impl Release {
     fn service(&self) -> &ServiceId {
         &self.rollout.watch.service
-    }
-}
-
-/// The requests that depend on the services of one action.
-pub(crate) struct ReleaseRequests {
-    followed: FollowedRequests,
-    /// Identifies the responses with access logs.
-    token: Token,
-}
-
-impl ReleaseRequests {
-    fn commands_for(&self, reads: Vec<ReleaseRead>) -> Vec<Command> {
-        reads.into_iter().map(|read| Command::read_for_release(read, self.token)).collect()
-    }
-
-    fn advance(&mut self, cluster: &Cluster) -> Vec<Command> {
-        let started_at = self.followed.started_at;
-        let has_converged = |id: &ServiceId| {
-            let mut own = cluster
-                .operations
-                .runner
-                .trackers()
-                .filter(|follow| follow.started_at >= started_at);
-            own.any(|follow| follow.target.service() == Some(id) && follow.phase == Phase::Done)
-        };
-        let store = cluster.model.live();
-        let now = cluster.manager_now();
-        let reads = self.followed.advance(has_converged, cluster.problems(), store, now);
-        self.commands_for(reads)
     }
 }
 
@@ -76,7 +47,7 @@ impl Operations {
 
     /// Returns the requests of the action of `follow`. A deploy shows them with its first service.
     pub(super) fn requests_of(&self, follow: &ActionTracker) -> Option<&FollowedRequests> {
-        let all = self.release_requests.iter().map(|requests| &requests.followed);
+        let all = self.release_requests.iter();
         let mut earlier = all.filter(|requests| follow.started_at >= requests.started_at);
         earlier.find(|requests| requests.services.first() == follow.target.service())
     }
@@ -85,7 +56,7 @@ impl Operations {
     fn new_errors(&self, follow: &ActionTracker) -> Vec<&LoggedError> {
         let Some(service) = follow.target.service() else { return Vec::new() };
         let Some(release) = self.release_of(service) else { return Vec::new() };
-        let mut all = self.release_requests.iter().map(|requests| &requests.followed);
+        let mut all = self.release_requests.iter();
         let requests = all.find(|requests| requests.services.contains(service));
         let excused_until = requests.and_then(FollowedRequests::excused_until);
         let mut errors = release.rollout.errors_against(follow.started_at, excused_until);
@@ -171,7 +142,6 @@ impl Cluster {
     /// Starts reading the baselines of the services whose tasks `steps` replace. The write follows
     /// at once, because a slow log must not delay a change during an incident.
     pub(crate) fn watch_releases(&mut self, steps: &[Step], is_undo: bool) {
-        let token = self.new_token();
         let now = self.manager_now();
         let store = self.model.live();
         let releases = &mut self.operations.releases;
@@ -189,10 +159,11 @@ impl Cluster {
             releases.retain(|release| *release.service() != service.id);
             self.operations
                 .release_requests
-                .retain(|requests| !requests.followed.services.contains(&service.id));
+                .retain(|requests| !requests.services.contains(&service.id));
             if step.changes_task_template() && role != RolloutRole::EarlierSpec && !is_undo {
                 let (watch, query) = ReleaseWatch::before_write(service, store, now);
-                releases.push(Release { rollout: FollowedRollout::new(watch, now, now), token });
+                let rollout = FollowedRollout::new(watch, now, now);
+                releases.push(Release { rollout, watched_since: now });
                 queries.push(query);
             }
         }
@@ -204,24 +175,20 @@ impl Cluster {
         let site_requests = self.settings.thresholds.site_requests;
         let mut followed = FollowedRequests::new(services, site_requests, store, now);
         let reads = followed.next_reads(store, now);
-        let requests = ReleaseRequests { followed, token: self.new_token() };
-        let commands = requests.commands_for(reads);
-        self.operations.release_requests.push(requests);
-        self.send_commands(
-            [Command::ReadErrors(token, queries, Purpose::Request)].into_iter().chain(commands),
-        );
+        self.operations.release_requests.push(followed);
+        self.read_release_errors(queries, now);
+        reads.into_iter().for_each(|read| self.read_for_requests(read, now));
     }
 
     /// Watches a canary rollout that was started elsewhere.
     pub(super) fn adopt_release(&mut self, id: &ServiceId, started_at: Timestamp) {
-        let token = self.new_token();
         let now = self.manager_now();
         let store = self.model.live();
         let releases = &mut self.operations.releases;
         releases.retain(|release| release.service() != id);
         let watch = store.service(id).map(|service| ReleaseWatch::after_write(service, store, now));
         let rollout = watch.map(|watch| FollowedRollout::new(watch, started_at, now));
-        releases.extend(rollout.map(|rollout| Release { rollout, token }));
+        releases.extend(rollout.map(|rollout| Release { rollout, watched_since: now }));
     }
 
     /// Forgets the rollouts that have left the panel, and reads the logs that are due.
@@ -238,7 +205,7 @@ impl Cluster {
                 && self.operations.can_undo_rollout(release.service())
         });
 
-        let mut commands = Vec::new();
+        let mut queries = Vec::new();
         for release in &mut releases {
             let service = release.service();
             let follow =
@@ -253,16 +220,18 @@ impl Cluster {
             if (is_shown || !follow.is_adopted)
                 && let Some(query) = release.rollout.next_query(store, now)
             {
-                commands.push(Command::ReadErrors(release.token, vec![query], Purpose::Request));
+                queries.push((query, release.watched_since));
             }
         }
 
         let mut requests = std::mem::take(&mut self.operations.release_requests);
-        requests.retain(|own| {
-            releases.iter().any(|release| own.followed.services.contains(release.service()))
-        });
-        commands.extend(requests.iter_mut().flat_map(|requests| requests.advance(self)));
+        requests
+            .retain(|own| releases.iter().any(|release| own.services.contains(release.service())));
         self.operations.releases = releases;
+        for (query, watched_since) in queries {
+            self.read_release_errors(vec![query], watched_since);
+        }
+        requests.iter_mut().for_each(|requests| self.advance_requests(requests));
         self.operations.release_requests = requests;
 
         for index in 0..self.operations.runner.stacks.len() {
@@ -270,20 +239,52 @@ impl Cluster {
             let has_new_errors = services.any(|service| self.operations.has_new_errors(service));
             self.operations.runner.stacks[index].follow.has_new_errors = has_new_errors;
         }
-        self.send_commands(commands);
     }
 
-    pub(crate) fn record_release_errors(&mut self, token: Token, result: ServiceErrors) {
-        let now = self.manager_now();
-        if let Some(requests) =
-            self.operations.release_requests.iter_mut().find(|r| r.token == token)
-        {
-            return requests.followed.record_access_log(result);
-        }
-        let mut releases = self.operations.releases.iter_mut();
-        if let Some(release) = releases.find(|r| r.token == token && *r.service() == result.service)
-        {
-            release.rollout.watch.record(result, now);
+    fn advance_requests(&mut self, requests: &mut FollowedRequests) {
+        let started_at = requests.started_at;
+        let has_converged = |id: &ServiceId| {
+            let trackers = self.operations.runner.trackers();
+            let mut own = trackers.filter(|follow| follow.started_at >= started_at);
+            own.any(|follow| follow.target.service() == Some(id) && follow.phase == Phase::Done)
+        };
+        let store = self.model.live();
+        let reads = requests.advance(has_converged, self.problems(), store, self.manager_now());
+        reads.into_iter().for_each(|read| self.read_for_requests(read, started_at));
+    }
+
+    /// Reads the errors of the rollouts that have been watched since `watched_since`.
+    fn read_release_errors(&mut self, queries: Vec<ErrorQuery>, watched_since: Timestamp) {
+        let results = self.stream(Session::errors, (queries, Purpose::Request));
+        self.on_each(results, move |cluster, result| {
+            let now = cluster.manager_now();
+            let is_own = |release: &&mut Release| {
+                release.watched_since == watched_since && *release.service() == result.service
+            };
+            if let Some(release) = cluster.operations.releases.iter_mut().find(is_own) {
+                release.rollout.watch.record(result, now);
+            }
+        });
+    }
+
+    /// Performs `read` for the requests of the action that started at `started_at`.
+    fn read_for_requests(&mut self, read: ReleaseRead, started_at: Timestamp) {
+        match read {
+            ReleaseRead::Sites(requests) => {
+                let time_limit = BACKGROUND_TIME_LIMIT;
+                let batch = Batch { requests, time_limit, purpose: Purpose::Request };
+                self.send_command(Command::Collect(batch));
+            }
+            ReleaseRead::AccessLogs(queries) | ReleaseRead::Errors(queries) => {
+                let logs = self.stream(Session::errors, (queries, Purpose::Request));
+                self.on_each(logs, move |cluster, log| {
+                    let mut all = cluster.operations.release_requests.iter_mut();
+                    if let Some(requests) = all.find(|own| own.started_at == started_at) {
+                        requests.record_access_log(log);
+                    }
+                });
+            }
+            ReleaseRead::Sockets(queries) => self.check_sockets(queries, false),
         }
     }
 }
