@@ -9,7 +9,7 @@ use skep_config::FailOn;
 use skep_session::{
     DeployFlags, Needs, StackRequest,
     direct::ReadOptions,
-    lifecycle::{Attendance, Proposal, Request, StackOptions, State},
+    lifecycle::{Attendance, Proposal, Request, SecretCheck, StackOptions, State},
     terminal::ExitSignals,
 };
 
@@ -51,17 +51,13 @@ impl StackFiles {
     pub(super) async fn options(
         &self,
         cx: &CommandContext<'_>,
-        checks_secrets: bool,
+        secrets: SecretCheck,
     ) -> Result<StackOptions> {
         let mut deploy =
             self.flags.options(self.name.clone(), self.files.clone()).exit_code(USAGE)?;
         deploy.buffer_pipes().await?;
         let request = StackRequest::Deploy(Box::new(deploy), self.flags.rotation());
-        Ok(StackOptions {
-            request,
-            canary: self.flags.canary.then(|| cx.canary_watch()),
-            checks_secrets,
-        })
+        Ok(StackOptions { request, canary: self.flags.canary.then(|| cx.canary_watch()), secrets })
     }
 }
 
@@ -79,7 +75,7 @@ pub(super) async fn run(
             Disclosure::AsOnScreen => stack_plan_json(&plan),
             Disclosure::HarmlessOnly => stack_plan_json(&plan.for_storage()),
         };
-        print(&json_text(&document))?;
+        print(json_text(&document))?;
     } else {
         print_plan(&outline)?;
     }
@@ -98,7 +94,7 @@ pub(super) async fn run(
 /// Plans a deploy, and stops before its confirmation.
 async fn plan(cx: &CommandContext<'_>, files: &StackFiles) -> Result<(PlanOutline, StackPlan)> {
     // Only a write can compare a secret that has no hash.
-    let request = Request::Stack(files.options(cx, false).await?);
+    let request = Request::Stack(files.options(cx, SecretCheck::Hashes).await?);
     let mut session = cx.open_for_plan(Needs::specs()).await?;
     let mut operation = session.new_operation(&request, Attendance::Unattended).await?;
     let options = ReadOptions { timeout: Duration::ZERO, is_persistent: false };
