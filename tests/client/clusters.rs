@@ -11,7 +11,8 @@ use skep::{
     demo::Demo,
     engine::connect::{Connector, Endpoint, NodeSettings},
     session::{
-        Budget, Command, ConnectionStatus, Event, Outcome, SessionConfig, SessionEvent, Sessions,
+        Budget, Call, Command, ConnectionStatus, Event, Outcome, Session, SessionConfig,
+        SessionEvent, Sessions,
     },
     state::{History, SpecHistory},
 };
@@ -403,6 +404,24 @@ async fn logs_resume_after_failover_and_start_after_reconnect() {
 #[tokio::test(flavor = "multi_thread")]
 async fn manual_retry_skips_the_backoff() {
     let dir = tempfile::tempdir().unwrap();
+    let mut sessions = start_without_manager(&dir);
+    let attempts = async {
+        for _ in 0..100 {
+            let is_lost = |event| {
+                matches!(
+                    event,
+                    SessionEvent::Cluster(_, Event::Connection(_, ConnectionStatus::Lost { .. }))
+                )
+            };
+            wait_for_event(&mut sessions, |event| is_lost(event).then_some(())).await;
+            sessions.send(ClusterNo(0), Command::Retry);
+        }
+    };
+    tokio::time::timeout(LONG_TIMEOUT, attempts).await.expect("a retry should not wait");
+}
+
+/// Starts a session whose only manager doesn't exist.
+fn start_without_manager(dir: &tempfile::TempDir) -> Sessions {
     let config = SessionConfig {
         credentials: Default::default(),
         tag_source: Default::default(),
@@ -422,18 +441,39 @@ async fn manual_retry_skips_the_backoff() {
         budget: Budget::default(),
         nodes: NodeSettings::default(),
     };
-    let mut sessions = Sessions::start(vec![config], Vec::new());
-    let attempts = async {
-        for _ in 0..100 {
-            let is_lost = |event| {
-                matches!(
-                    event,
-                    SessionEvent::Cluster(_, Event::Connection(_, ConnectionStatus::Lost { .. }))
-                )
-            };
-            wait_for_event(&mut sessions, |event| is_lost(event).then_some(())).await;
-            sessions.send(ClusterNo(0), Command::Retry);
-        }
+    Sessions::start(vec![config], Vec::new())
+}
+
+#[tokio::test]
+async fn call_without_a_connection_returns_an_error() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut sessions = start_without_manager(&dir);
+    let (call, mut reply) = Call::new(Session::documents, Vec::new());
+    sessions.send(ClusterNo(0), Command::Call(call));
+
+    let delivery = wait_for_event(&mut sessions, |event| match event {
+        SessionEvent::Cluster(_, Event::Reply(delivery)) => Some(delivery),
+        _ => None,
+    });
+    let delivery = delivery.await;
+    assert!(reply.take().is_none(), "a result must not overtake the events before it");
+    delivery.deliver();
+    assert!(reply.take().unwrap().is_err());
+}
+
+#[tokio::test]
+async fn dropping_a_reply_cancels_its_call() {
+    let dir = tempfile::tempdir().unwrap();
+    let sessions = start_without_manager(&dir);
+    let (sender, mut signals) = tokio::sync::mpsc::unbounded_channel();
+    let hang = |_, sender: tokio::sync::mpsc::UnboundedSender<()>| async move {
+        sender.send(()).unwrap();
+        sender.closed().await;
     };
-    tokio::time::timeout(LONG_TIMEOUT, attempts).await.expect("a retry should not wait");
+    let (call, reply) = Call::new(hang, sender);
+    sessions.send(ClusterNo(0), Command::Call(call));
+    assert_eq!(signals.recv().await, Some(()));
+
+    drop(reply);
+    assert_eq!(tokio::time::timeout(LONG_TIMEOUT, signals.recv()).await, Ok(None));
 }
