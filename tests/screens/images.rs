@@ -72,17 +72,19 @@ fn respond_with_images(driver: &mut Driver) {
     respond(driver, events);
 }
 
-/// Responds with a volume named `old` on each of `hosts`.
-fn respond_with_volumes(driver: &mut Driver, hosts: &[&str], size: Option<u64>) {
+/// Returns the listings of a volume named `old` on each of `hosts`.
+fn volume_listings(hosts: &[&str], size: Option<u64>) -> Vec<StorageEvent> {
     let volume = StoredVolume {
         name: "old".into(),
         driver: "local".into(),
         size,
         ..StoredVolume::default()
     };
-    let events =
-        hosts.iter().map(|host| StorageEvent::Volumes(node(host), Ok(vec![volume.clone()])));
-    respond(driver, events.collect());
+    hosts.iter().map(|host| StorageEvent::Volumes(node(host), Ok(vec![volume.clone()]))).collect()
+}
+
+fn respond_with_volumes(driver: &mut Driver, hosts: &[&str], size: Option<u64>) {
+    respond(driver, volume_listings(hosts, size));
     // Lists are rebuilt at most twice a second.
     driver.advance_secs(1);
 }
@@ -237,7 +239,9 @@ fn volumes_screen_lists_unmounted_volumes_and_measures_on_demand() {
     assert!(!measures(&driver));
     driver.keys("S");
     assert!(measures(&driver));
-    respond_with_volumes(&mut driver, &["m1"], Some(3 << 30));
+    let call = requests(&driver).pop().unwrap();
+    driver.send(call.reply(volume_listings(&["m1"], Some(3 << 30)).remove(0)));
+    driver.advance_secs(1);
     // Later lists have no sizes, and n2 has never been measured.
     respond_with_volumes(&mut driver, &["m1", "n2"], None);
     assert_line(&driver, 80, &["old", "m1 n2", "3 GiB+"]);
