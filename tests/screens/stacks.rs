@@ -88,10 +88,10 @@ fn commands(driver: &Driver) -> impl DoubleEndedIterator<Item = &Command> {
     })
 }
 
+type Recorded = Result<Box<Recording>, String>;
+
 /// Returns the most recent request to record a stack operation.
-fn stack_request(
-    driver: &Driver,
-) -> Option<(Responder<Result<Box<Recording>, String>>, &StackRequest)> {
+fn stack_request(driver: &Driver) -> Option<(Responder<Recorded>, &StackRequest)> {
     driver.calls(Session::record_stack).pop()
 }
 
