@@ -51,8 +51,7 @@ fn plan_read(effect: &Effect) -> Option<IsAwaited> {
     }
     let documents = call_of(effect, Session::documents).map(|(call, _)| is_awaited(call));
     let image = call_of(effect, Session::resolve_image).map(|(call, _)| is_awaited(call));
-    let facts = call_of(effect, Session::node_facts).map(|(call, _)| is_awaited(call));
-    documents.or(image).or(facts)
+    documents.or(image)
 }
 
 pub fn now() -> Timestamp {
@@ -240,7 +239,10 @@ impl HeadlessUi {
 
     /// Processes session events until every pending plan has received everything that it reads.
     pub async fn wait_for_plans(&mut self) {
-        while self.plan_reads.iter().any(|is_awaited| is_awaited()) {
+        // A page looks up the nodes too, so only the indicator shows that a plan waits for them.
+        while self.plan_reads.iter().any(|is_awaited| is_awaited())
+            || self.text().contains("╭ Checking")
+        {
             let event = tokio::time::timeout(LONG_TIMEOUT, self.sessions.events.recv()).await;
             self.handle_event(event.unwrap().unwrap()).await;
         }
