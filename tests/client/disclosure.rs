@@ -6,7 +6,7 @@ use crate::{
     host,
     monitor_process::{MonitorProcess, Receiver},
     serve,
-    support::{output, skep_command, wait},
+    support::{output, patient_skep_command, wait},
     tui::{LONG_TIMEOUT, Tui},
 };
 
@@ -18,7 +18,7 @@ const LOGGED: &str = "panic:";
 
 /// Runs skep with its state in `state`, and returns all of its output.
 async fn skep_in(state: &Path, host: &str, line: &str) -> String {
-    let mut command = skep_command();
+    let mut command = patient_skep_command();
     command.env("XDG_STATE_HOME", state).args(["-H", host]).args(line.split_whitespace());
     let (code, out, err) = output(command).await;
     assert!(code <= 2, "{line}: {out}{err}");
@@ -108,7 +108,7 @@ async fn marker_in_any_field_of_a_spec_reaches_only_the_outputs_that_keep_real_v
     tui.wait_for_text(LONG_TIMEOUT, "● live");
 
     for version in ["old", "new"] {
-        let mut command = skep_command();
+        let mut command = patient_skep_command();
         command.env("XDG_STATE_HOME", dir.path()).args(["-H", &host]);
         command.args(["service", "update", "shop_web", "--yes", "-d"]).args(marked_flags(version));
         let (code, out, err) = output(command).await;

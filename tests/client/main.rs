@@ -101,7 +101,9 @@ pub fn host(demo: &Demo) -> String {
 /// Runs skep, and returns its exit code, stdout and stderr. It waits for evidence for longer than
 /// the slowest machine needs.
 pub async fn skep(args: &[&str]) -> (i32, String, String) {
-    skep_with_evidence_timeout("10m", args).await
+    let mut command = support::patient_skep_command();
+    command.args(args);
+    support::output(command).await
 }
 
 /// Like [`skep`], for a test in which some evidence never arrives.

@@ -82,17 +82,17 @@ async fn sites_shows_the_traffic_and_exits_with_two_only_if_a_site_fails() {
     }
 }
 
-#[test]
-fn command_finds_the_demo_incidents_in_progress() {
-    let (code, text) = crate::support::skep(&["--demo", "incidents", "why"]);
+#[tokio::test]
+async fn command_finds_the_demo_incidents_in_progress() {
+    let (code, text, _) = crate::skep(&["--demo", "incidents", "why"]).await;
     assert_eq!(code, 2, "{text}");
     assert!(text.contains("shop_worker") && text.contains("node-5"), "{text}");
 }
 
-#[test]
-fn manager_only_mode_does_not_call_untested_sites_fully_examined() {
+#[tokio::test]
+async fn manager_only_mode_does_not_call_untested_sites_fully_examined() {
     for (flags, is_complete) in [(&[][..], true), (&["--manager-only"], false)] {
-        let (code, text) = crate::support::skep(&[&["--demo", "calm", "why"], flags].concat());
+        let (code, text, _) = crate::skep(&[&["--demo", "calm", "why"], flags].concat()).await;
         assert_eq!(code, if is_complete { 0 } else { 3 }, "{text}");
     }
 }

@@ -20,8 +20,9 @@ pub mod tui;
 pub use self::{
     polling::{poll, wait, wait_for},
     process::{
-        binary, combined_output, isolated, isolated_in_terminal, leading_json, output, run, skep,
-        skep_command, skep_with_env, state_home, with_bounded_load,
+        binary, combined_output, isolated, isolated_in_terminal, leading_json, output,
+        patient_skep_command, run, skep, skep_command, skep_with_env, state_home,
+        with_bounded_load,
     },
     sweep::Sweep,
 };

@@ -80,6 +80,13 @@ pub fn skep_command() -> Command {
     isolated(binary())
 }
 
+/// Like [`skep_command`], but waits for evidence for longer than the slowest machine needs.
+pub fn patient_skep_command() -> Command {
+    let mut command = skep_command();
+    command.env("SKEP_EVIDENCE_TIMEOUT", "10m");
+    command
+}
+
 /// Runs skep and returns its exit code, and its stdout followed by its stderr.
 pub fn skep(args: &[&str]) -> (i32, String) {
     skep_with_env(args, &[])
