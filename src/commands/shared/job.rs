@@ -1,11 +1,11 @@
 //! Plans, confirms and runs the job of a command such as `skep run` or `skep volume backup`.
 
-use std::io::IsTerminal;
+use std::{io::IsTerminal, time::Duration};
 
 use anyhow::{Context, Result, anyhow};
 use skep_action::plan::{
     WarningId,
-    task::{CopyDirection, TaskOperation, TaskPlan, TaskRequest},
+    task::{ApprovedTaskPlan, CopyDirection, TaskOperation, TaskPlan, TaskRequest},
     transfer::{Transfer, TransferRequest},
 };
 use skep_cluster::{
@@ -17,9 +17,9 @@ use skep_config::FailOn;
 use skep_session::{
     Needs,
     access::OpenShells,
-    direct::DirectSession,
+    direct::{DirectSession, ReadOptions},
     job::{Job, JobOutcome, JobServices, archive_source, inspect_archive, review_output},
-    lifecycle::{MAX_PLANS, OperationError, Revision},
+    lifecycle::{Attendance, JobRequest, Operation, OperationError, Reading, Request, State},
     terminal::{ExitSignals, RelayedJob, relay_job},
 };
 
@@ -101,71 +101,17 @@ pub async fn run_in(
     args: ConfirmArgs,
     report: impl FnOnce(VolumeContent) -> Result<u8>,
 ) -> Result<u8> {
-    let cluster = cx.cluster()?;
     let codes = FailureCodes::of(&request);
-    // What the local files add to the plan must not look like a change in the cluster, so the later
-    // check compares plans without it.
-    let mut cluster_plan = make_plan(&mut session, &request, codes).await?;
-    let mut plan = cluster_plan.clone();
-    let input = UnreadInput::check(&mut plan);
-    check_files(&mut plan, args).await?;
-
-    let mut reviewer = Reviewer::new(cluster, args);
-    reviewer.refusal = "nothing was started".into();
-    reviewer.refusal_code = codes.not_started;
-    // Standard output is for the archive, also in a dry run.
-    if matches!(request, TaskRequest::Transfer(TransferRequest::Backup { output: None, .. })) {
-        reviewer.output = PlanOutput::Stderr;
-    }
-    match &grants {
-        None => {}
-        Some((grant, _)) if is_routine(&plan) && !grant.requires_typed_confirmation() => {
-            print_notices(&plan.warnings.iter().map(ToString::to_string).collect::<Vec<_>>());
-            reviewer.output = PlanOutput::Hidden;
-            reviewer.yes = true;
-        }
-        Some(_) => {
-            target::announce(cluster);
-            reviewer.output = PlanOutput::Stderr;
-        }
-    }
     let grant = grants.as_ref().map(|(grant, _)| grant);
-    let fail_on = reviewer.fail_on;
-    let mut plans = 0;
-    let (approved, doubt) = loop {
-        reviewer.fail_on = fail_on;
-        if args.fail_on.or(cluster.fail_on) == Some(FailOn::Never) {
-            plan.accept_losses();
-        }
-        let outline =
-            session.evaluate(|store| plan.outline(store)).await.exit_code(codes.unknown)?;
-        let doubt = defer_doubt(&mut reviewer, &plan, session.store());
-        let approve = |grant: &_, answer: &_| plan.clone().approve(grant, answer);
-        let approved = reviewer.review(&outline, grant, approve).await?;
-        // A hidden plan was never shown or confirmed, so it needs no second check.
-        if approved.is_none() || reviewer.output == PlanOutput::Hidden {
-            break (approved, doubt);
-        }
-
-        let Some(current) = check_again(&mut session, &cluster_plan, &request, codes).await? else {
-            break (approved, doubt);
-        };
-        plans += 1;
-        if args.yes && plans >= MAX_PLANS {
-            return Err(OperationError::TooManyPlans).exit_code(codes.not_started);
-        }
-        print_notices(&[format!("{} New plan:", Revision::Outdated)]);
-        cluster_plan = current;
-        plan = cluster_plan.clone();
-        check_files(&mut plan, args).await?;
-    };
+    let Reviewed { approved, doubt, input } =
+        review(cx, &mut session, request, args, grant).await?;
     let Some((approved, (grant, shell_grant))) = approved.zip(grants) else {
         return doubt.map(|()| 0);
     };
 
     let (open_shells, shell_warnings) = OpenShells::new();
     let shells = cx.shell_starter(&session, shell_grant, open_shells.clone())?;
-    shells.nodes.log_in(&plan.operation.container_nodes()).await;
+    shells.nodes.log_in(&approved.plan().operation.container_nodes()).await;
     let manager = session.manager_for_job();
     let job =
         Job::new(JobServices { manager, grant, shells, credentials: cx.credentials() }, approved);
@@ -212,42 +158,121 @@ fn needs_of(request: &TaskRequest) -> Needs {
     }
 }
 
-/// Plans `request`, with the lookups on the nodes that its warnings depend on.
-async fn make_plan(
-    session: &mut DirectSession,
-    request: &TaskRequest,
-    codes: FailureCodes,
-) -> Result<TaskPlan> {
-    let query = session.look_up(|store| plan(request, store, codes).map(|plan| plan.query(store)));
-    let query = query.await.exit_code(codes.unknown)??;
-    session.read_node_facts(&query).await;
-    session.evaluate(|store| plan(request, store, codes)).await.exit_code(codes.unknown)?
+/// The result of a job's review.
+struct Reviewed {
+    /// The plan to run, or `None` if this is a dry run or there is nothing to do.
+    approved: Option<ApprovedTaskPlan>,
+    /// The rejection to report after the job. See [`defer_doubt`].
+    doubt: Result<()>,
+    input: UnreadInput,
 }
 
-/// Reads fresh state, and returns the new plan if the confirmation of `shown` doesn't cover it.
-async fn check_again(
+/// Shows each plan that the operation for `request` proposes, until one is approved.
+async fn review(
+    cx: &CommandContext<'_>,
     session: &mut DirectSession,
-    shown: &TaskPlan,
-    request: &TaskRequest,
-    codes: FailureCodes,
-) -> Result<Option<TaskPlan>> {
-    session.refresh(|store| shown.subjects(store)).await.exit_code(codes.unknown)?;
-    let checked = session.evaluate(|store| shown.check_again(request, store, now())).await;
-    match checked.exit_code(codes.unknown)?.exit_code(codes.not_started)? {
-        Some(_) => make_plan(session, request, codes).await.map(Some),
-        None => Ok(None),
+    request: TaskRequest,
+    args: ConfirmArgs,
+    grant: Option<&WriteGrant>,
+) -> Result<Reviewed> {
+    let cluster = cx.cluster()?;
+    let codes = FailureCodes::of(&request);
+    let mut reviewer = Reviewer::new(cluster, args);
+    reviewer.refusal = "nothing was started".into();
+    reviewer.refusal_code = codes.not_started;
+    // Standard output is for the job's own output, and for an archive also in a dry run.
+    if grant.is_some()
+        || matches!(request, TaskRequest::Transfer(TransferRequest::Backup { output: None, .. }))
+    {
+        reviewer.output = PlanOutput::Stderr;
+    }
+
+    let mut operation = start(session, request, args, codes).await?;
+    loop {
+        let mut plan = next_plan(session, &mut operation, codes).await?;
+        if let Some(revision) = operation.revision() {
+            print_notices(&[format!("{revision} New plan:")]);
+        }
+        let input = UnreadInput::check(&mut plan);
+        check_files(&mut plan, args).await?;
+        if args.fail_on.or(cluster.fail_on) == Some(FailOn::Never) {
+            plan.accept_losses();
+        }
+
+        let mut reviewer = reviewer.clone();
+        let is_hidden =
+            is_routine(&plan) && grant.is_some_and(|g| !g.requires_typed_confirmation());
+        if is_hidden {
+            print_notices(&Vec::from_iter(plan.warnings.iter().map(ToString::to_string)));
+            reviewer.output = PlanOutput::Hidden;
+            reviewer.yes = true;
+        } else if grant.is_some() && operation.revision().is_none() {
+            target::announce(cluster);
+        }
+
+        let outline =
+            session.evaluate(|store| plan.outline(store)).await.exit_code(codes.unknown)?;
+        let doubt = defer_doubt(&mut reviewer, &plan, session.store());
+        let approve = |grant: &_, answer: &_| plan.approve(grant, answer);
+        let Some(approved) = reviewer.review(&outline, grant, approve).await? else {
+            return Ok(Reviewed { approved: None, doubt, input });
+        };
+
+        operation.confirm_job(approved);
+        // Nobody has taken time to read a hidden plan, so the store is still current.
+        if is_hidden {
+            operation.provide(Reading::Cluster, session.store().into());
+        }
+        next_plan(session, &mut operation, codes).await?;
+        if let approved @ Some(_) = operation.approved_job() {
+            return Ok(Reviewed { approved, doubt, input });
+        }
     }
 }
 
-fn plan(request: &TaskRequest, store: &Store, codes: FailureCodes) -> Result<TaskPlan> {
+async fn start(
+    session: &mut DirectSession,
+    task: TaskRequest,
+    args: ConfirmArgs,
+    codes: FailureCodes,
+) -> Result<Operation> {
+    let request = Request::Job(JobRequest { task, requested_at: now(), checks_access: false });
+    let attendance = if args.yes { Attendance::Unattended } else { Attendance::Attended };
+    let started = session.look_up(|store| {
+        let operation = Operation::new(ClusterNo(0), request.clone(), attendance, store.into());
+        check_state(&operation, store, codes).map(|()| operation)
+    });
+    started.await.exit_code(codes.unknown)?
+}
+
+/// Performs the reads that `operation` asks for, and returns its plan.
+async fn next_plan(
+    session: &mut DirectSession,
+    operation: &mut Operation,
+    codes: FailureCodes,
+) -> Result<TaskPlan> {
+    let reads = ReadOptions { timeout: Duration::ZERO, is_persistent: false };
+    while matches!(operation.state(), State::Reading(_)) {
+        Box::pin(session.serve(operation, &reads)).await;
+    }
+    check_state(operation, session.store(), codes)?;
+    operation.job_plan().cloned().context("the job has no plan")
+}
+
+/// Fails if `operation` has failed, or if `store` is too incomplete for a plan.
+fn check_state(operation: &Operation, store: &Store, codes: FailureCodes) -> Result<()> {
     // Without all services and tasks, the plan would miss targets and warnings.
     if let Some(missing) = store.unavailable().essential_summary() {
         return Err(anyhow!("can't make a plan: {missing}")).exit_code(codes.unknown);
     }
-    TaskPlan::new(ClusterNo(0), request, store, now()).or_else(|refusal| {
-        let code = if refusal.is_usage_error() { USAGE } else { codes.not_started };
-        Err(refusal).exit_code(code)
-    })
+
+    let State::Failed(error) = operation.state() else { return Ok(()) };
+    let code = match error {
+        OperationError::Job(refusal) if refusal.is_usage_error() => USAGE,
+        OperationError::Unreadable(_) | OperationError::OtherSwarm(_) => codes.unknown,
+        _ => codes.not_started,
+    };
+    Err(error.clone()).exit_code(code)
 }
 
 /// Checks the files of a transfer ahead of its job, and adds an archive's contents to the plan.

@@ -1,11 +1,11 @@
 //! A request together with what has been read for it, from which its plan is built.
 
-use skep_action::plan::{Document, maintenance::MaintenanceRequest};
-use skep_cluster::{Store, grant::ClusterNo};
+use skep_action::plan::{Document, maintenance::MaintenanceRequest, task::TaskPlan};
+use skep_cluster::{Store, grant::ClusterNo, hosts::NodeQuery};
 
 use super::{
-    Adjustment, Attendance, OperationError, Proposal, Read, Reading, Request, Situation,
-    change::ChangeDraft, stack::StackDraft,
+    Adjustment, Attendance, JobRequest, OperationError, Proposal, Read, Reading, Request,
+    Situation, change::ChangeDraft, stack::StackDraft,
 };
 
 #[derive(Clone, Debug)]
@@ -14,6 +14,7 @@ pub(super) enum Draft {
     Stack(Box<StackDraft>),
     /// A drain or a rebalance is planned from the store alone.
     Maintenance(MaintenanceRequest),
+    Job(Box<JobRequest>),
 }
 
 impl Draft {
@@ -22,6 +23,7 @@ impl Draft {
             Request::Change(request) => Self::Change(ChangeDraft::new(request).into()),
             Request::Stack(options) => Self::Stack(StackDraft::new(options).into()),
             Request::Maintenance(request) => Self::Maintenance(request),
+            Request::Job(request) => Self::Job(request.into()),
         }
     }
 
@@ -45,7 +47,7 @@ impl Draft {
         match self {
             Self::Change(draft) => draft.next_read(store),
             Self::Stack(draft) => Ok(draft.next_read(store)),
-            Self::Maintenance(_) => Ok(None),
+            Self::Maintenance(_) | Self::Job(_) => Ok(None),
         }
     }
 
@@ -75,7 +77,26 @@ impl Draft {
             Self::Maintenance(request) => {
                 Proposal::Maintenance(request.plan(cluster, store)?.into())
             }
+            Self::Job(job) => {
+                Proposal::Job(TaskPlan::new(cluster, &job.task, store, job.requested_at)?.into())
+            }
         })
+    }
+
+    /// Returns the lookups on the nodes that the warnings of `proposal` depend on.
+    pub fn query(&self, proposal: &Proposal, store: &Store) -> NodeQuery {
+        match proposal {
+            Proposal::Change(plan) => plan.query.clone(),
+            Proposal::Stack(plan) => plan.query.clone(),
+            Proposal::Maintenance(plan) => plan.query.clone(),
+            Proposal::Job(plan) => {
+                let mut query = plan.query(store);
+                if matches!(self, Self::Job(job) if job.checks_access) {
+                    query.required = plan.operation.container_nodes();
+                }
+                query
+            }
+        }
     }
 
     /// Returns the read for the image that `proposal` sets, unless that is already resolved.
@@ -101,7 +122,7 @@ impl Draft {
         match self {
             Self::Change(draft) => draft.changed_inputs(attendance, store),
             Self::Stack(draft) => draft.changed_inputs(store),
-            Self::Maintenance(_) => Vec::new(),
+            Self::Maintenance(_) | Self::Job(_) => Vec::new(),
         }
     }
 
@@ -110,7 +131,7 @@ impl Draft {
         match self {
             Self::Change(draft) => draft.forget_inputs(),
             Self::Stack(draft) => draft.forget_inputs(),
-            Self::Maintenance(_) => {}
+            Self::Maintenance(_) | Self::Job(_) => {}
         }
     }
 
@@ -125,7 +146,7 @@ impl Draft {
         match self {
             Self::Change(draft) => std::mem::take(&mut draft.notices),
             Self::Stack(draft) => std::mem::take(&mut draft.notices),
-            Self::Maintenance(_) => Vec::new(),
+            Self::Maintenance(_) | Self::Job(_) => Vec::new(),
         }
     }
 }

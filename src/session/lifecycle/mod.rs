@@ -1,4 +1,4 @@
-//! The life cycle of an operation on services, stacks or nodes, for the UI and the commands alike.
+//! The life cycle of a change or a job, for the UI and the commands alike.
 //!
 //! ```text
 //! request -> read -> plan -> confirm -> check again -> write -> follow -> outcome
@@ -9,7 +9,8 @@
 //!
 //! [`Operation`] is a pure state machine that leads to an approved plan. A front end shows its
 //! [`State`], has its session perform the reads, and passes on the user's answers. The [`Runner`]
-//! then writes and follows the plan. A front end decides nothing about whether a write is safe.
+//! then writes and follows the plan, or a job performs it. A front end decides nothing about
+//! whether a write is safe.
 
 mod change;
 mod draft;
@@ -24,9 +25,10 @@ mod writes;
 
 use skep_action::{
     follow::{PlanTracker, Stop, StopCause},
-    plan::StackChange,
     plan::{
-        ApprovalError, Change, Confirmation, Document, OriginalPolicy, Outcome, PlanOutline, Target,
+        ApprovalError, Change, Confirmation, Document, OriginalPolicy, Outcome, PlanOutline,
+        StackChange, Target,
+        task::{ApprovedTaskPlan, TaskPlan},
     },
     spec::{Mark, StackObject, hide_file_values},
 };
@@ -42,8 +44,8 @@ pub use self::{
     proposal::{Approval, Proposal},
     reads::{Read, Reading, Situation},
     request::{
-        Adjustment, Attendance, ChangeRequest, Intent, RegistryOptions, RegistryUse, Request,
-        Scope, SecretCheck, StackOptions,
+        Adjustment, Attendance, ChangeRequest, Intent, JobRequest, RegistryOptions, RegistryUse,
+        Request, Scope, SecretCheck, StackOptions,
     },
     revision::Revision,
     runner::{Busy, Output, Progress, Report, Runner, StackOperation, UnwrittenTarget},
@@ -53,7 +55,7 @@ use self::{draft::Draft, outcome::Outcomes};
 use crate::StackRequest;
 
 /// The maximum number of plans for an unattended operation.
-pub const MAX_PLANS: usize = 4;
+const MAX_PLANS: usize = 4;
 
 /// What an operation is waiting for, or how it has ended.
 #[derive(Clone, Debug)]
@@ -64,7 +66,7 @@ pub enum State {
     /// [`Operation::confirm`]. The plan may be blocked, or have nothing to write.
     Reviewing,
     /// The confirmed plan still holds. The front end passes [`Operation::take_writes`] to its
-    /// [`Runner`].
+    /// [`Runner`], or starts [`Operation::approved_job`].
     Approved,
     /// The runner is sending the writes.
     Writing,
@@ -145,6 +147,7 @@ impl Operation {
             Proposal::Change(plan) => plan.outline(store),
             Proposal::Stack(plan) => self.stack_request()?.outline(plan, rotate_hint),
             Proposal::Maintenance(plan) => plan.outline(store),
+            Proposal::Job(plan) => plan.outline(store),
         })
     }
 
@@ -159,6 +162,7 @@ impl Operation {
                 self.stack_request()?.outline(&plan, rotate_hint)
             }
             Proposal::Maintenance(plan) => plan.outline(store),
+            Proposal::Job(plan) => plan.outline(store),
         })
     }
 
@@ -171,6 +175,12 @@ impl Operation {
     /// Returns the request if the operation concerns a whole stack, a secret or a config.
     pub fn stack_request(&self) -> Option<&StackRequest> {
         self.draft.stack().map(|draft| &draft.options.request)
+    }
+
+    /// Returns the current plan if the operation is a job.
+    pub fn job_plan(&self) -> Option<&TaskPlan> {
+        let Proposal::Job(plan) = self.proposal.as_ref()? else { return None };
+        Some(plan)
     }
 
     /// Returns the requested change, and the objects as they were read for it.
@@ -264,7 +274,7 @@ impl Operation {
         let shown = self.proposal.as_ref().filter(|_| matches!(self.state, State::Reviewing));
         let Some(shown) = shown.filter(|shown| shown.can_be_applied()) else { return false };
         let Ok(mut current) = self.draft.build(self.cluster, situation) else { return false };
-        if !shown.is_outdated_by(&current) {
+        if !shown.is_outdated_by(&current, situation.store) {
             return false;
         }
 
@@ -287,10 +297,26 @@ impl Operation {
         let shown = self.proposal.as_ref().filter(|_| matches!(self.state, State::Reviewing));
         let shown = shown.ok_or(ApprovalError::NotApplicable)?;
 
-        self.approval = Some(shown.approve(grant, confirmation)?);
+        self.start_check(shown.approve(grant, confirmation)?);
+        Ok(())
+    }
+
+    /// Like [`Self::confirm`], for a copy of [`Self::job_plan`] to which a command has added the
+    /// facts about its local files. The check leaves those out, because no cluster has changed them.
+    pub fn confirm_job(&mut self, approved: ApprovedTaskPlan) {
+        self.start_check(Approval::Job(approved));
+    }
+
+    fn start_check(&mut self, approval: Approval) {
+        self.approval = Some(approval);
         self.revision = None;
         self.state = State::Reading(Read::Cluster);
-        Ok(())
+    }
+
+    /// Returns the approved plan if the operation is a job that may start now.
+    pub fn approved_job(&self) -> Option<ApprovedTaskPlan> {
+        let Some(Approval::Job(approved)) = &self.approval else { return None };
+        matches!(self.state, State::Approved).then(|| approved.clone())
     }
 
     /// Takes the writes of the approved plan. For a plan that has nothing to write, the result
@@ -421,18 +447,22 @@ impl Operation {
             return Ok(State::Reading(Read::Cluster));
         }
 
+        let query = self.draft.query(&current, store);
         if let Some(shown) = self.proposal.as_ref().filter(|_| self.approval.is_some()) {
-            if !shown.is_outdated_by(&current) {
+            if !shown.is_outdated_by(&current, store) {
                 self.revision = None;
                 return Ok(State::Approved);
             }
-            self.has_node_facts &= shown.query() == current.query();
+            // The facts decide which copy of a volume a job works on, so they must be current.
+            if matches!(shown, Proposal::Job(_)) || self.draft.query(shown, store) != query {
+                self.has_node_facts = false;
+            }
             self.revision.get_or_insert(Revision::Outdated);
             self.approval = None;
             self.check_plan_limit()?;
         }
-        if !self.has_node_facts && !current.query().is_empty() {
-            return Ok(State::Reading(Read::NodeFacts(current.query().clone().into())));
+        if !self.has_node_facts && !query.is_empty() {
+            return Ok(State::Reading(Read::NodeFacts(query.into())));
         }
 
         if let Some(shown) = &self.proposal {

@@ -3,7 +3,8 @@
 use std::fmt;
 
 use skep_action::plan::{
-    CanaryError, Document, FlagError, Outcome, Plan, Skipped, Target, maintenance::MaintenanceError,
+    CanaryError, Document, FlagError, Outcome, Plan, Skipped, Target,
+    maintenance::MaintenanceError, task::TaskRefusal,
 };
 use skep_cluster::RegistryError;
 
@@ -30,6 +31,8 @@ pub enum OperationError {
     NotAdjustable,
     #[error(transparent)]
     Maintenance(#[from] MaintenanceError),
+    #[error(transparent)]
+    Job(#[from] TaskRefusal),
     #[error("can't resolve {0}: {1}")]
     Unresolved(String, RegistryError),
     #[error(

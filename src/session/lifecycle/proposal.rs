@@ -1,16 +1,18 @@
-//! The three kinds of plans that an operation can propose, and their approvals.
+//! The kinds of plans that an operation can propose, and their approvals.
 
 use skep_action::plan::{
     ApprovalError, Approved, ApprovedStack, Confirmation, Plan, StackPlan, Step,
     maintenance::{ApprovedMaintenance, Maintenance, MaintenancePlan},
+    task::{ApprovedTaskPlan, TaskPlan},
 };
-use skep_cluster::{Store, TaskScope, grant::WriteGrant, hosts::NodeQuery};
+use skep_cluster::{Store, TaskScope, grant::WriteGrant};
 
 #[derive(Clone, Debug)]
 pub enum Proposal {
     Change(Box<Plan>),
     Stack(Box<StackPlan>),
     Maintenance(Box<MaintenancePlan>),
+    Job(Box<TaskPlan>),
 }
 
 #[derive(Clone, Debug)]
@@ -18,6 +20,7 @@ pub enum Approval {
     Change(Approved<Plan>),
     Stack(ApprovedStack),
     Maintenance(ApprovedMaintenance),
+    Job(ApprovedTaskPlan),
 }
 
 impl Approval {
@@ -30,6 +33,10 @@ impl Approval {
 impl Proposal {
     /// Returns the tasks of the services and the nodes that the plan writes to.
     pub(super) fn subjects(&self, store: &Store) -> TaskScope {
+        if let Self::Job(plan) = self {
+            return plan.subjects(store);
+        }
+
         let mut scope = TaskScope::default();
         for step in self.steps() {
             scope.services.extend(step.target.service().cloned());
@@ -58,15 +65,16 @@ impl Proposal {
             Self::Change(plan) => plan.can_be_applied(),
             Self::Stack(plan) => plan.can_be_applied(),
             Self::Maintenance(plan) => !plan.is_empty(),
+            Self::Job(plan) => plan.is_applicable(),
         }
     }
 
-    /// Returns the writes in order. A drain or a rebalance derives its writes as it goes.
+    /// Returns the writes in order. A drain, a rebalance and a job derive theirs as they go.
     pub fn steps(&self) -> Vec<Step> {
         match self {
             Self::Change(plan) => plan.steps.clone(),
             Self::Stack(plan) => plan.steps(),
-            Self::Maintenance(_) => Vec::new(),
+            Self::Maintenance(_) | Self::Job(_) => Vec::new(),
         }
     }
 
@@ -75,21 +83,13 @@ impl Proposal {
         matches!(self, Self::Change(plan) if plan.is_empty())
     }
 
-    /// Returns the lookups on the nodes that the warnings depend on.
-    pub(super) fn query(&self) -> &NodeQuery {
-        match self {
-            Self::Change(plan) => &plan.query,
-            Self::Stack(plan) => &plan.query,
-            Self::Maintenance(plan) => &plan.query,
-        }
-    }
-
     /// Returns true if a confirmation of this plan does not cover `later`.
-    pub(super) fn is_outdated_by(&self, later: &Self) -> bool {
+    pub(super) fn is_outdated_by(&self, later: &Self, store: &Store) -> bool {
         match (self, later) {
             (Self::Change(shown), Self::Change(later)) => shown.is_outdated_by(later),
             (Self::Stack(shown), Self::Stack(later)) => shown.is_outdated_by(later),
             (Self::Maintenance(shown), Self::Maintenance(later)) => shown.is_outdated_by(later),
+            (Self::Job(shown), Self::Job(later)) => shown.is_outdated_by(later, store),
             _ => true,
         }
     }
@@ -112,6 +112,7 @@ impl Proposal {
             Self::Change(plan) => plan.approve(grant, confirmation).map(Approval::Change),
             Self::Stack(plan) => plan.approve(grant, confirmation).map(Approval::Stack),
             Self::Maintenance(plan) => plan.approve(grant, confirmation).map(Approval::Maintenance),
+            Self::Job(plan) => plan.approve(grant, confirmation).map(Approval::Job),
         }
     }
 }

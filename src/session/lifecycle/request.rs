@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use skep_action::plan::{
-    Change, Document, Fix, Target, UpdateFlags, maintenance::MaintenanceRequest,
+    Change, Document, Fix, Target, UpdateFlags, maintenance::MaintenanceRequest, task::TaskRequest,
 };
+use skep_cluster::Timestamp;
 
 use crate::StackRequest;
 
@@ -16,6 +17,17 @@ pub enum Request {
     /// Writes several objects in order, as a deploy or a rotation does.
     Stack(StackOptions),
     Maintenance(MaintenanceRequest),
+    /// Runs a job, such as a backup or a one-off command.
+    Job(JobRequest),
+}
+
+#[derive(Clone, Debug)]
+pub struct JobRequest {
+    pub task: TaskRequest,
+    /// Makes the names of temporary objects unique.
+    pub requested_at: Timestamp,
+    /// Try the nodes of the job's containers before its plan is shown.
+    pub checks_access: bool,
 }
 
 /// Whether a user is present to answer further prompts.

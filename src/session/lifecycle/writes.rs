@@ -90,7 +90,7 @@ impl Writes {
                 tracker.take_due_step().map(|stage| Command::Deploy(Box::new(stage)))
             }
             Some(Approval::Stack(approved)) => Some(Command::Deploy(Box::new(approved))),
-            Some(Approval::Change(_) | Approval::Maintenance(_)) | None => None,
+            Some(Approval::Change(_) | Approval::Maintenance(_) | Approval::Job(_)) | None => None,
         };
         let files = self.deployed_files.map(Record::DeployedFiles).map(Command::Store);
         (tracker, files.into_iter().chain(first).collect())

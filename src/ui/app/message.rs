@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use crossterm::event::{KeyEvent, MouseEvent};
 use ratatui::layout::Rect;
 use skep_cluster::grant::ClusterNo;
-use skep_session::{PluginReport, SessionEvent, Token, access::ShellWarning};
+use skep_session::{PluginReport, SessionEvent, Token, access::ShellWarning, job::JobOutcome};
 
 use crate::state::{external_edit::EditResult, shells::ShellExit};
 
@@ -21,6 +21,8 @@ pub enum Msg {
     Plugin(Box<PluginReport>, Option<Token>),
     /// A shell in the given cluster has exited.
     ShellExit(ClusterNo, ShellExit),
+    /// A job of the given cluster has returned the terminal.
+    JobExit(ClusterNo, JobOutcome),
     /// A shell event other than its exit.
     ShellEvent(ShellWarning),
     /// The external editor that a popup of the given cluster opened has exited.

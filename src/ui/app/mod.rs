@@ -171,6 +171,11 @@ impl App {
                     cluster.handle_shell_exit(exit);
                 }
             }
+            Msg::JobExit(index, outcome) => {
+                if let Some(cluster) = self.clusters.get_mut(index.0) {
+                    cluster.show_job_outcome(&outcome);
+                }
+            }
             Msg::Plugin(report, token) => {
                 if report.plan.cluster.0 < self.clusters.len() {
                     self.workspace(report.plan.cluster.0).handle_plugin_report(&report, token);

@@ -9,7 +9,7 @@ use skep_cluster::{NodeId, Subject, volumes::VolumeUse};
 use skep_session::{Command, Token, job::JobEvent};
 
 use super::Operator;
-use crate::popup::{FileBrowser, Popup, files::CopyRow, review::TaskReview};
+use crate::popup::{FileBrowser, Popup, files::CopyRow, review::OperationReview};
 
 impl Operator<'_> {
     /// Opens the selected volume. If it has several copies, the user picks one.
@@ -80,8 +80,8 @@ impl Operator<'_> {
         let approvable = plan.ok().zip(cluster.settings.grant.as_ref());
         match approvable.map(|(plan, grant)| plan.approve(grant, &Confirmation::Yes)) {
             Some(Ok(approved)) => self.start_volume_read(approved),
-            _ => match TaskReview::new(self.cluster, request) {
-                Ok(review) => self.review(review, None),
+            _ => match OperationReview::of_job(self.cluster, request) {
+                Ok(review) => _ = self.resume(review),
                 Err(reason) => self.cluster.show_toast(reason),
             },
         }

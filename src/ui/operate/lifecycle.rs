@@ -2,7 +2,6 @@
 //! hands the writes to the Actions panel.
 
 use skep_action::{plan::Target, spec::registry_name};
-use skep_cluster::TaskScope;
 use skep_session::{
     Command, Event, Reply, Session, StackRequest,
     lifecycle::{
@@ -32,8 +31,7 @@ impl Operator<'_> {
         match review.operation.state().clone() {
             // The polled store is good enough for a plan, but not for the check before a write.
             State::Reading(Read::Cluster) if review.operation.is_confirmed() => {
-                let subjects = review.operation.subjects(self.cluster.model.live());
-                self.refresh(subjects, |operator| operator.check_again(review));
+                self.refresh(review)
             }
             State::Reading(Read::Cluster) if self.cluster.model.live().is_loaded() => {
                 return self.provide(review, Reading::Cluster);
@@ -42,6 +40,9 @@ impl Operator<'_> {
             State::Reviewing => self.show_plan(review),
             State::Approved => return self.send_writes(review.operation),
             State::Writing => {}
+            State::Failed(OperationError::Job(reason)) => {
+                self.cluster.show_warning(format!("Nothing was started: {reason}"));
+            }
             State::Finished => self.report_no_writes(review, None),
             State::Failed(error) => self.report_no_writes(review, Some(error)),
         }
@@ -54,13 +55,9 @@ impl Operator<'_> {
         self.resume(review)
     }
 
-    /// Has the session read what a confirmed plan depends on, including the tasks of `subjects`.
-    /// `check` then returns true if it has started the plan.
-    pub(super) fn refresh(
-        &mut self,
-        subjects: TaskScope,
-        check: impl FnOnce(&mut Operator<'_>) -> bool + Send + 'static,
-    ) {
+    /// Has the session read what a confirmed plan depends on.
+    fn refresh(&mut self, review: OperationReview) {
+        let subjects = review.operation.subjects(self.cluster.model.live());
         let (responder, refreshed) = Reply::channel();
         self.cluster.send_command(Command::Refresh(subjects, responder));
         let mut indicator = Waiting::new("Checking", "the plan against the current state");
@@ -71,14 +68,14 @@ impl Operator<'_> {
             let keys = operator.pending.typed_ahead.take();
             if let Err(reason) = result {
                 operator.show_error(format!("Nothing was sent: {reason}"), true);
-            } else if check(operator) {
+            } else if operator.provide_refreshed(review) {
                 operator.pending.typed_ahead = keys;
             }
         });
     }
 
-    /// Checks a confirmed plan against the refreshed state. Returns true if that has started it.
-    fn check_again(&mut self, mut review: OperationReview) -> bool {
+    /// Continues the operation with the refreshed state. Returns true if that has started its plan.
+    fn provide_refreshed(&mut self, mut review: OperationReview) -> bool {
         review.operation.provide(Reading::Cluster, self.cluster.situation());
         if matches!(review.operation.state(), State::Reading(Read::Cluster)) {
             // The tasks are still loading, so another refresh would not help.
@@ -226,6 +223,11 @@ impl Operator<'_> {
     /// Sends the writes of an approved operation, and tracks them. Returns false if another
     /// operation of this process is still writing to the same objects.
     fn send_writes(&mut self, mut operation: Operation) -> bool {
+        if let Some(approved) = operation.approved_job() {
+            self.start_job(approved);
+            return true;
+        }
+
         let Some(writes) = operation.take_writes(self.cluster.model.live()) else { return false };
         if let Err(busy) = self.cluster.operations.runner.check_not_busy(&writes, &operation) {
             self.cluster.show_warning(busy.to_string());

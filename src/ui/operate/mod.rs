@@ -1,7 +1,7 @@
 //! Actions that change the cluster, from the key press to the Actions panel.
 //!
 //! [`Operator`] turns a key and the selected objects into a request, with a prompt if it needs a
-//! value. For services, stacks and nodes, [`skep_session::lifecycle::Operation`] then decides every
+//! value. For changes and jobs, [`skep_session::lifecycle::Operation`] then decides every
 //! step, and [`lifecycle`] performs it. [`popup::plan`](crate::popup::plan) shows the plan,
 //! and `chrome::actions_panel` the results of the writes.
 
@@ -224,32 +224,9 @@ impl Operator<'_> {
         }
     }
 
-    /// Shows a plan that edits no spec for confirmation, once its lookups on the nodes have finished.
+    /// Shows a plan that edits no spec for confirmation.
     pub fn review(&mut self, review: impl Review + 'static, notice: Option<String>) {
-        self.review_boxed(Box::new(review), notice);
-    }
-
-    fn review_boxed(&mut self, mut review: Box<dyn Review>, notice: Option<String>) {
-        if self.cluster.model.live().is_loaded() {
-            self.look_up_and_show(review, notice)
-        } else {
-            // Without the tasks, the plan would predict that nothing is affected.
-            self.wait_for_tasks(|operator| {
-                review.replan(operator.cluster);
-                operator.look_up_and_show(review, notice);
-            })
-        }
-    }
-
-    fn look_up_and_show(&mut self, mut review: Box<dyn Review>, notice: Option<String>) {
-        let query = review.query(self.cluster);
-        if query.is_empty() {
-            return self.show_review(review, notice);
-        }
-        self.look_up(query, |operator| {
-            review.replan(operator.cluster);
-            operator.show_review(review, notice);
-        });
+        self.show_review(Box::new(review), notice);
     }
 
     /// Runs the lookups of a plan, and continues once their results are in the store.

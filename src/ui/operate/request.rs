@@ -48,9 +48,9 @@ impl Operator<'_> {
                 self.read_and_plan(vec![service.into()], Intent::Flags(flags));
             }
             OperatorRequest::OpenForward(plan) => self.open_forward(plan),
-            OperatorRequest::Review(review, notice) => self.review_boxed(review, notice),
+            OperatorRequest::Review(review) => self.show_review(review, None),
 
-            OperatorRequest::Apply(review) => return self.resume(*review),
+            OperatorRequest::Resume(review) => return self.resume(*review),
             OperatorRequest::StartCleanup(approved) => {
                 self.start_cleanup(approved);
                 return true;
@@ -60,7 +60,6 @@ impl Operator<'_> {
             OperatorRequest::StartProbe(approved) => self.start_probe(approved),
             OperatorRequest::StartShell(approved) => self.start_shell(approved),
             OperatorRequest::StartHostShell(approved) => self.start_host_shell(approved),
-            OperatorRequest::StartTask(confirmed) => self.refresh_for_task(confirmed),
         }
         false
     }

@@ -3,7 +3,7 @@
 use skep_action::plan::task::{ApprovedTaskPlan, TaskOperation, TaskRequest};
 use skep_base::text::shell_quote;
 use skep_cluster::{Subject, TaskId};
-use skep_session::{Command, lifecycle::Revision};
+use skep_session::Command;
 
 use super::Operator;
 use crate::popup::{
@@ -12,7 +12,7 @@ use crate::popup::{
         task::{TaskPrompt, TaskPromptKind},
         transfer::TransferKind,
     },
-    review::{ConfirmedTask, TaskReview},
+    review::OperationReview,
 };
 
 impl Operator<'_> {
@@ -29,8 +29,9 @@ impl Operator<'_> {
                 "Select a single task to restart. Enter on a service lists its tasks.",
             );
         };
-        match TaskReview::new(self.cluster, TaskRequest::Restart { task: task.to_string() }) {
-            Ok(plan) => self.review(plan, None),
+        match OperationReview::of_job(self.cluster, TaskRequest::Restart { task: task.to_string() })
+        {
+            Ok(review) => _ = self.resume(review),
             Err(reason) => self.cluster.show_sticky_toast(reason),
         }
     }
@@ -81,39 +82,14 @@ impl Operator<'_> {
                 request.map(TaskRequest::Transfer)
             }
         };
-        let planned = request.and_then(|request| TaskReview::new(self.cluster, request));
-        Some(planned.map(|plan| {
+        let planned = request.and_then(|request| OperationReview::of_job(self.cluster, request));
+        Some(planned.map(|review| {
             self.popups.pop();
-            self.review(plan, None);
+            self.resume(review);
         }))
     }
 
-    pub(super) fn refresh_for_task(&mut self, confirmed: Box<ConfirmedTask>) {
-        let subjects = confirmed.approved.plan().subjects(self.cluster.model.live());
-        self.refresh(subjects, |operator| operator.check_task(*confirmed));
-    }
-
-    /// Starts a confirmed job if its plan still holds, and returns true in that case.
-    fn check_task(&mut self, ConfirmedTask { request, approved }: ConfirmedTask) -> bool {
-        let checked =
-            approved.plan().check_again(&request, self.cluster.model.live(), self.cluster.now());
-        let replanned = match checked {
-            Ok(None) => {
-                self.start_task(approved);
-                return true;
-            }
-            Ok(Some(_)) => TaskReview::new(self.cluster, request),
-            Err(refusal) => Err(refusal.to_string()),
-        };
-
-        match replanned {
-            Ok(review) => self.review(review, Some(format!("{} New plan:", Revision::Outdated))),
-            Err(reason) => self.cluster.show_warning(format!("Nothing was started: {reason}")),
-        }
-        false
-    }
-
-    fn start_task(&mut self, approved: ApprovedTaskPlan) {
+    pub(super) fn start_job(&mut self, approved: ApprovedTaskPlan) {
         if matches!(approved.plan().operation, TaskOperation::Browse(_)) {
             return self.start_volume_read(approved);
         }

@@ -14,7 +14,6 @@ use skep_cluster::{ConfigId, NodeId, ServiceId, Subject, grant::ClusterNo};
 use skep_config::{PluginMode, Theme};
 use skep_session::{StackRequest, lifecycle::Request};
 
-use crate::popup::review::ConfirmedTask;
 use crate::{
     actions::ActionKind,
     popup::{
@@ -134,23 +133,22 @@ pub(crate) enum OperatorRequest {
     ReadVolume(VolumeRead),
     /// Starts a forward, or shows its plan if it needs a confirmation.
     OpenForward(ForwardPlan),
-    /// Shows a plan that edits no spec, with an optional notice above it.
-    Review(Box<dyn Review>, Option<String>),
+    /// Shows a plan that edits no spec.
+    Review(Box<dyn Review>),
 
-    /// Continues an operation that the user has confirmed.
-    Apply(Box<OperationReview>),
+    /// Continues an operation, such as one that the user has confirmed.
+    Resume(Box<OperationReview>),
     ChangeSwarm(ApprovedSwarmChange),
     StartCleanup(ApprovedCleanup),
     StartForward(ApprovedForward),
     StartProbe(ApprovedProbes),
     StartShell(Approved<ShellPlan>),
     StartHostShell(Approved<HostShellPlan>),
-    StartTask(Box<ConfirmedTask>),
 }
 
 impl OperatorRequest {
     pub(crate) fn review(review: impl Review + 'static) -> Self {
-        Self::Review(Box::new(review), None)
+        Self::Review(Box::new(review))
     }
 }
 

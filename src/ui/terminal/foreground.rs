@@ -4,9 +4,9 @@ use std::{io, time::Duration};
 
 use skep_cluster::grant::ClusterNo;
 use skep_session::{
-    Event, LoginRequest, PluginProcess, SessionEvent, Sessions, Token,
+    LoginRequest, PluginProcess, Sessions,
     access::ShellHandle,
-    job::{Job, JobEvent},
+    job::Job,
     terminal::signals::{ExitSignals, JobControl, JobSignal, can_be_resumed},
 };
 
@@ -67,9 +67,8 @@ impl TerminalHandover<'_> {
                 self.run_shell(*shell, background).await?.map(|exit| Msg::ShellExit(cluster, exit))
             }
             ForegroundProgram::Task(cluster, job) => {
-                let finished = self.run_task(*job, background).await?.map(JobEvent::Finished);
-                let finished = finished.map(|event| Event::Job(Token::default(), event));
-                finished.map(|event| Msg::Session(SessionEvent::Cluster(cluster, event)))
+                let outcome = self.run_task(*job, background).await?;
+                outcome.map(|outcome| Msg::JobExit(cluster, outcome))
             }
             ForegroundProgram::Editor(cluster, request) => {
                 let result = self.run_editor(&request, background).await?;

@@ -173,17 +173,17 @@ fn backup_of_a_volume_in_use_needs_a_choice() {
 
 #[test]
 fn backup_is_planned_again_if_the_service_that_it_stops_has_changed() {
-    let request = TaskRequest::Transfer(backup(BackupMode::Stop));
+    let plan_on = |store: &Store| plan(store, backup(BackupMode::Stop)).unwrap().1;
     let store = store_with(&swarm(), [in_use(), survey(vec![])]);
-    let (_, shown) = plan(&store, backup(BackupMode::Stop)).unwrap();
-    assert!(shown.check_again(&request, &store, NOW).unwrap().is_none());
+    let shown = plan_on(&store);
+    assert!(!shown.is_outdated_by(&plan_on(&store), &store));
 
     let mut relabeled = spec("n1");
     relabeled["Labels"]["owner"] = "billing".into();
     let mut changed = swarm();
     changed.last().spec = relabeled.to_string().into();
     let store = store_with(&changed, [in_use(), survey(vec![])]);
-    assert!(shown.check_again(&request, &store, NOW).unwrap().is_some());
+    assert!(shown.is_outdated_by(&plan_on(&store), &store));
 }
 
 #[test]

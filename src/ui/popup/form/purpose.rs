@@ -16,7 +16,7 @@ use crate::{
             field::{Field, Name, YES},
         },
         request::{OperatorRequest, PopupRequest},
-        review::TaskReview,
+        review::OperationReview,
     },
     state::{cluster::Cluster, effect::Effect, external_edit::EditorText},
 };
@@ -316,7 +316,7 @@ impl ArgumentForm {
                 TransferRequest::CopyImage { image, from, to: self.words(Name::To)? }
             }
         };
-        let review = TaskReview::new(cluster, TaskRequest::Transfer(request))?;
-        Ok(Reaction::stay_and(OperatorRequest::review(review)))
+        let review = OperationReview::of_job(cluster, TaskRequest::Transfer(request))?;
+        Ok(Reaction::stay_and(OperatorRequest::Resume(review.into())))
     }
 }

@@ -16,7 +16,7 @@ use crate::{
     popup::{
         behavior::{PopupBehavior, Reaction, input_spans, title},
         request::OperatorRequest,
-        review::TaskReview,
+        review::OperationReview,
     },
     screen::screen_state::ScreenState,
     widget::{line_editor::LineEditor, text},
@@ -108,9 +108,9 @@ impl PopupBehavior for TaskPrompt {
             KeyCode::Esc => return Reaction::Cancel,
             KeyCode::Enter => {
                 let request = self.kind.parse(self.input.text(), cluster.settings.home.as_deref());
-                match request.and_then(|request| TaskReview::new(cluster, request)) {
-                    Ok(plan) => {
-                        return Reaction::stay_and(OperatorRequest::review(plan));
+                match request.and_then(|request| OperationReview::of_job(cluster, request)) {
+                    Ok(review) => {
+                        return Reaction::stay_and(OperatorRequest::Resume(review.into()));
                     }
                     Err(error) => self.error = Some(error),
                 }

@@ -1,6 +1,7 @@
 //! What the plan popup needs from each kind of plan: its outline, its extra keys, and what happens
 //! once it is confirmed.
 
+mod job;
 mod operation;
 mod prune;
 mod removal;
@@ -9,7 +10,6 @@ mod simple;
 use std::fmt::Debug;
 
 use skep_action::plan::{ApprovalError, Confirmation, Fix, PlanOutline};
-use skep_cluster::hosts::NodeQuery;
 
 use crate::{actions::ActionKind, popup::behavior::Reaction, state::cluster::Cluster};
 
@@ -17,7 +17,7 @@ pub(crate) use self::{
     operation::OperationReview,
     prune::{PruneRequest, PruneReview},
     removal::CleanupReview,
-    simple::{ConfirmedTask, PluginReview, ProbeReview, TaskReview},
+    simple::{PluginReview, ProbeReview},
 };
 
 /// The fixes that a plan may offer, each with its action and its label.
@@ -36,14 +36,6 @@ pub(crate) trait Review: Debug + Send {
     /// # Errors
     /// Fails if the confirmation or the grant does not match the plan.
     fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult;
-
-    /// Returns the lookups on the nodes that must finish before the plan is shown.
-    fn query(&self, _cluster: &Cluster) -> NodeQuery {
-        NodeQuery::default()
-    }
-
-    /// Builds the plan again, once the results of [`Self::query`] are in the store.
-    fn replan(&mut self, _cluster: &Cluster) {}
 
     /// Returns the actions that change the plan, each with its label.
     fn keys(&self, _cluster: &Cluster) -> Vec<(ActionKind, String)> {

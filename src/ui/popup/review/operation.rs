@@ -1,4 +1,4 @@
-//! The review of an [`Operation`]: a change, a stack's plan, a graceful drain or a rebalance.
+//! The review of an [`Operation`]: a change, a stack's plan, a drain, a rebalance or a job.
 
 use skep_action::plan::{
     Change, Confirmation, NodeChange, PlanOutline,
@@ -18,7 +18,9 @@ use crate::{
         behavior::Reaction,
         plan::RecheckTimer,
         request::{OperatorRequest, PopupRequest},
-        review::{ConfirmResult, FIXES, Response, Review, required, with_short_names},
+        review::{
+            ConfirmResult, FIXES, Response, Review, job::with_access, required, with_short_names,
+        },
     },
     state::cluster::Cluster,
 };
@@ -126,6 +128,7 @@ impl OperationReview {
                 };
                 return Some(label.into());
             }
+            Proposal::Job(_) => return None,
             Proposal::Change(plan) => {
                 let is_canary = plan.watch().is_some();
                 let is_useful = is_canary || plan.has_several_tasks();
@@ -171,19 +174,22 @@ impl Review for OperationReview {
         let outline = self.operation.outline(cluster.model.live(), &hint.unwrap_or_default());
         let outline =
             with_short_names(&outline.unwrap_or_else(|| PlanOutline::new("", "")), cluster);
+        if let Some(plan) = self.operation.job_plan() {
+            return with_access(outline, plan, cluster.model.live());
+        }
         PlanOutline { confirm: outline.confirm.filter(|_| !self.is_preview), ..outline }
     }
 
     fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
         self.operation.confirm(required(cluster.settings.grant.as_ref())?, confirmation)?;
-        Ok(Response::React(Reaction::close_and(OperatorRequest::Apply(Box::new(self.clone())))))
+        Ok(Response::React(Reaction::close_and(OperatorRequest::Resume(Box::new(self.clone())))))
     }
 
     fn keys(&self, cluster: &Cluster) -> Vec<(ActionKind, String)> {
         let is_offered = |fix| match self.operation.proposal() {
             Some(Proposal::Change(plan)) => plan.fix_value(fix).is_some(),
             Some(Proposal::Stack(plan)) => plan.fix_values(fix).next().is_some(),
-            Some(Proposal::Maintenance(_)) | None => false,
+            Some(Proposal::Maintenance(_) | Proposal::Job(_)) | None => false,
         };
         let fixes = FIXES.into_iter().filter(|(fix, ..)| is_offered(*fix));
         let mut keys = Vec::from_iter(fixes.map(|(_, action, label)| (action, label.to_owned())));
@@ -191,6 +197,9 @@ impl Review for OperationReview {
         if matches!(self.operation.proposal(), Some(Proposal::Change(plan)) if plan.may_need_login())
         {
             keys.push((ActionKind::StoreLogin, "store your login".into()));
+        }
+        if self.restart_fallback(cluster.model.live()).is_some() {
+            keys.push((ActionKind::FollowSuggestion, "replace all tasks instead".into()));
         }
         if self.versions.is_some() {
             keys.push((ActionKind::OtherVersions, "other versions".into()));
@@ -222,6 +231,11 @@ impl Review for OperationReview {
             },
             ActionKind::KeepTags => {
                 return Some(Response::React(Reaction::close_and(self.deploy_keeping_tags()?)));
+            }
+            ActionKind::FollowSuggestion => {
+                let service = self.restart_fallback(cluster.model.live())?;
+                let restart = Reaction::close_and(OperatorRequest::PlanRestart(service));
+                return Some(Response::React(restart));
             }
             ActionKind::RotateConfigs => Adjustment::RotateConfigs,
             ActionKind::StoreLogin => Adjustment::StoreLogin,
@@ -255,6 +269,7 @@ impl Review for OperationReview {
         // confirmation catches all other changes.
         let kinds: &[DataKind] = match self.operation.proposal()? {
             Proposal::Stack(_) => &[DataKind::Nodes],
+            Proposal::Job(_) => return None,
             Proposal::Change(_) | Proposal::Maintenance(_) => {
                 &[DataKind::Nodes, DataKind::Services]
             }

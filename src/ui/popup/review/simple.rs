@@ -1,21 +1,16 @@
 //! The reviews of plans that edit no spec.
 
-use std::collections::BTreeSet;
-
 use skep_action::plan::{
     ApprovedForward, Confirmation, ForwardPlan, HostShellPlan, PlanOutline, PluginPlan,
     PluginRefusal, ProbePlan, Severity, ShellPlan, TokenRotation, Verdict,
-    task::{ApprovedTaskPlan, TaskOperation, TaskPlan, TaskRequest},
 };
-use skep_cluster::{Subject, hosts::NodeQuery};
 use skep_config::PluginMode;
 
 use crate::{
-    actions::ActionKind,
     popup::{
         behavior::Reaction,
         request::{OperatorRequest, PopupRequest},
-        review::{ConfirmResult, Response, Review, required, with_short_names},
+        review::{ConfirmResult, Response, Review, required},
     },
     state::cluster::Cluster,
 };
@@ -91,99 +86,6 @@ impl Review for ApprovedForward {
     fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
         self.allow_helper(required(cluster.settings.shell.as_ref())?, confirmation)?;
         close_and(PopupRequest::ShowToast("The next connection uses a helper.".into()))
-    }
-}
-
-/// A restart, a command or a file copy.
-#[derive(Debug)]
-pub(crate) struct TaskReview {
-    request: TaskRequest,
-    plan: TaskPlan,
-    /// One sentence for each of the plan's nodes that can't be reached.
-    unreachable: Vec<String>,
-}
-
-/// A job that the user has confirmed, and whose plan has yet to be checked again.
-#[derive(Debug)]
-pub(crate) struct ConfirmedTask {
-    pub request: TaskRequest,
-    pub approved: ApprovedTaskPlan,
-}
-
-impl TaskReview {
-    /// Plans `request` from the cluster's current state.
-    ///
-    /// # Errors
-    /// Returns a message for the user if the request can't be planned.
-    pub fn new(cluster: &Cluster, request: TaskRequest) -> Result<Self, String> {
-        cluster.settings.grant.as_ref().ok_or("Read-only: changes are disabled.")?;
-        let planned = TaskPlan::new(cluster.no, &request, cluster.model.live(), cluster.now());
-        Ok(Self {
-            request,
-            plan: planned.map_err(|refusal| refusal.to_string())?,
-            unreachable: Vec::new(),
-        })
-    }
-
-    /// Returns the service to force-update, if its task can't be restarted. The managers can do
-    /// that alone.
-    fn fallback(&self) -> Option<Subject> {
-        let TaskOperation::Restart(restart) = &self.plan.operation else { return None };
-        (!self.unreachable.is_empty()).then(|| Subject::Service(restart.container.service.clone()))
-    }
-}
-
-impl Review for TaskReview {
-    fn outline(&self, cluster: &Cluster) -> PlanOutline {
-        let mut outline = with_short_names(&self.plan.outline(cluster.model.live()), cluster);
-        let nodes = BTreeSet::from_iter(self.plan.operation.container_nodes());
-        if !nodes.is_empty() && self.unreachable.len() == nodes.len() {
-            return PlanOutline {
-                blockers: self.unreachable.clone(),
-                confirm: None,
-                ..PlanOutline::new(&self.plan.title, "")
-            };
-        }
-        outline
-            .warnings
-            .extend(self.unreachable.iter().map(|reason| (Severity::Caution, reason.clone())));
-        outline
-    }
-
-    fn keys(&self, _: &Cluster) -> Vec<(ActionKind, String)> {
-        Vec::from_iter(
-            self.fallback()
-                .map(|_| (ActionKind::FollowSuggestion, "replace all tasks instead".into())),
-        )
-    }
-
-    fn act(&mut self, action: ActionKind, _: &Cluster) -> Option<Response> {
-        let service = self.fallback().filter(|_| action == ActionKind::FollowSuggestion)?;
-        close_and(OperatorRequest::PlanRestart(service)).ok()
-    }
-
-    fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
-        let grant = required(cluster.settings.grant.as_ref())?;
-        let approved = self.plan.clone().approve(grant, confirmation)?;
-        let confirmed = ConfirmedTask { request: self.request.clone(), approved };
-        close_and(OperatorRequest::StartTask(Box::new(confirmed)))
-    }
-
-    fn query(&self, cluster: &Cluster) -> NodeQuery {
-        NodeQuery {
-            required: self.plan.operation.container_nodes(),
-            ..self.plan.query(cluster.model.live())
-        }
-    }
-
-    fn replan(&mut self, cluster: &Cluster) {
-        // If the task has stopped in the meantime, the restart itself reports that.
-        if let Ok(current) = Self::new(cluster, self.request.clone()) {
-            *self = current;
-        }
-        let store = cluster.model.live();
-        let describe = |(node, reason)| format!("Can't reach {}: {reason}", store.hostname(node));
-        self.unreachable = store.node_facts().unreachable.iter().map(describe).collect();
     }
 }
 

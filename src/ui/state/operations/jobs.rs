@@ -66,12 +66,7 @@ impl Cluster {
             }
             // A job that had the terminal has no entry in the panel.
             (None, JobEvent::Warning(warning)) => self.show_warning(warning),
-            (None, JobEvent::Finished(outcome)) => match outcome {
-                JobOutcome::Done(_) | JobOutcome::Exited(_) | JobOutcome::Canceled => {
-                    self.show_toast(outcome.to_string());
-                }
-                failure => self.show_warning(failure.to_string()),
-            },
+            (None, JobEvent::Finished(outcome)) => self.show_job_outcome(&outcome),
             (
                 _,
                 JobEvent::Lines { .. }
@@ -79,6 +74,15 @@ impl Cluster {
                 | JobEvent::Progress(_)
                 | JobEvent::Status(_),
             ) => {}
+        }
+    }
+
+    /// Reports the end of a job that has no entry in the Actions panel.
+    pub(crate) fn show_job_outcome(&mut self, outcome: &JobOutcome) {
+        if matches!(outcome, JobOutcome::Done(_) | JobOutcome::Exited(_) | JobOutcome::Canceled) {
+            self.show_toast(outcome.to_string());
+        } else {
+            self.show_warning(outcome.to_string());
         }
     }
 

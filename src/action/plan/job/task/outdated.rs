@@ -1,9 +1,9 @@
 //! Decides whether a confirmation still covers the plan of a job.
 
 use serde_json::Value;
-use skep_cluster::{NodeId, ServiceId, Store, Timestamp};
+use skep_cluster::{NodeId, ServiceId, Store};
 
-use super::{TaskOperation, TaskPlan, TaskRefusal, TaskRequest};
+use super::{TaskOperation, TaskPlan};
 use crate::plan::{
     job::transfer::{Hold, Transfer},
     review::churn::is_restarting,
@@ -11,25 +11,9 @@ use crate::plan::{
 };
 
 impl TaskPlan {
-    /// Plans `request` again before its job starts. Returns the new plan if it stops other or
-    /// changed services, works on other nodes or has a new risk, in which case it needs a
-    /// confirmation of its own.
-    ///
-    /// # Errors
-    /// Fails if the request can no longer be planned.
-    pub fn check_again(
-        &self,
-        request: &TaskRequest,
-        store: &Store,
-        now: Timestamp,
-    ) -> Result<Option<Self>, TaskRefusal> {
-        let later = match Self::new(self.cluster, request, store, now) {
-            Ok(later) => later,
-            // A job that works in a container reports by itself that its task has stopped.
-            Err(_) if !self.operation.container_nodes().is_empty() => return Ok(None),
-            Err(refusal) => return Err(refusal),
-        };
-
+    /// Returns true if a confirmation of this plan does not cover `later`, because that stops other
+    /// or changed services, works on other nodes or has a new risk.
+    pub fn is_outdated_by(&self, later: &Self, store: &Store) -> bool {
         let is_churning = self.restarts_unstable_service(store);
         let is_new = |warning: &Warning| {
             let is_same_kind =
@@ -39,10 +23,9 @@ impl TaskPlan {
                 && !is_excused
                 && !self.warnings.iter().any(is_same_kind)
         };
-        let is_outdated = !later.is_applicable()
+        !later.is_applicable()
             || self.footprint() != later.footprint()
-            || later.warnings.iter().any(is_new);
-        Ok(is_outdated.then_some(later))
+            || later.warnings.iter().any(is_new)
     }
 
     /// Returns true if the job works in the tasks of a service that keeps restarting.

@@ -40,7 +40,7 @@ impl TaskPlan {
     }
 
     /// Returns false if the plan is blocked or has nothing to do.
-    pub(super) fn is_applicable(&self) -> bool {
+    pub fn is_applicable(&self) -> bool {
         let TaskOperation::Transfer(plan) = &self.operation else { return true };
         match &plan.transfer {
             Ok(Transfer::CopyImage(copy)) => !copy.targets.is_empty(),

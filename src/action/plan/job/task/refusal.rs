@@ -5,7 +5,7 @@ use skep_cluster::{LookupError, scheduling::NoRestart};
 use crate::plan::job::{ShellRefusal, transfer::TransferRefusal};
 
 /// The reason why an operation on tasks can't be planned.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TaskRefusal {
     #[error(transparent)]
     Lookup(#[from] LookupError),
