@@ -74,7 +74,7 @@ impl Stack {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn plan_compares_a_secret_by_its_hash_or_says_that_it_cannot() {
+async fn plan_compares_a_secret_only_if_it_has_a_hash() {
     if !have_docker().await {
         return;
     }
@@ -97,7 +97,7 @@ async fn plan_compares_a_secret_by_its_hash_or_says_that_it_cannot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deploy_keeps_a_rotated_secret_until_it_is_asked_to_go_back() {
+async fn deploy_keeps_a_rotated_secret_unless_the_flag_restores_the_file() {
     if !have_docker().await {
         return;
     }

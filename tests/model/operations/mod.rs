@@ -6,6 +6,7 @@ pub mod deploys;
 pub mod follow;
 pub mod lifecycle;
 pub mod maintenance;
+mod rotated_rollbacks;
 pub mod rotation;
 pub mod tasks;
 pub mod transfers;

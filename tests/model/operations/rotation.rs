@@ -33,7 +33,7 @@ fn object(spec: Value) -> Value {
 }
 
 /// Returns `spec` with a reference to each of the named secrets.
-fn with_secrets(mut spec: Value, names: &[&str]) -> Value {
+pub fn with_secrets(mut spec: Value, names: &[&str]) -> Value {
     let reference = |(index, name): (usize, &&str)| {
         let file = json!({ "Name": format!("key{index}"), "UID": "7", "GID": "8", "Mode": 256 });
         json!({ "SecretID": format!("id-of-{name}"), "SecretName": name, "File": file })

@@ -19,6 +19,7 @@ use crate::{
         constraints::add_constraint,
         document::{missing_references, set_field},
         policy::{has_canary_policy, set_policy, update_policy},
+        rotations::undone_secret_rotations,
     },
     spec::image::image_of,
 };
@@ -133,6 +134,7 @@ impl ServiceHistory {
         }
         for version in &self.versions {
             let spec = with_force_update_of(current, &version.spec);
+            let spec = with_rotated_secrets_of(current, spec, store);
             if listed.iter().all(|known| !differences(known, &spec).is_empty()) {
                 targets.push(target(Change::Restore(Box::new(spec.clone())), &spec, Some(version)));
                 listed.push(spec);
@@ -244,6 +246,16 @@ pub(in crate::plan) fn reverted_versions<'v>(
         .filter(|index| is_always_undone(*index))
         .map(|index| versions[index].0)
         .collect()
+}
+
+/// Returns `spec` with the rotated secrets of `current`. If those are the only difference, `spec`
+/// stays as it is, because choosing it undoes the rotation on purpose.
+fn with_rotated_secrets_of(current: &Value, spec: Value, store: &Store) -> Value {
+    let mut kept = spec.clone();
+    for rotation in undone_secret_rotations((current, &spec), store) {
+        rotation.keep_secret_in(&mut kept);
+    }
+    if differences(current, &kept).is_empty() { spec } else { kept }
 }
 
 /// Returns `spec` with the current `ForceUpdate` counter. Restoring the old counter would replace

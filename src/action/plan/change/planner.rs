@@ -19,7 +19,10 @@ use crate::{
     plan::{
         effects::{Uptime, WiringChange, check_startup, volumes::split_risks},
         object::{
-            Document, Refusal, Skipped, ports::check_ports_available, stale_use::check_stale_use,
+            Document, Refusal, RolloutRole, Skipped,
+            ports::check_ports_available,
+            rotations::{UndoneRotation, undone_secret_rotations},
+            stale_use::check_stale_use,
             target::TargetNames,
         },
         review::{ApprovalError, Approved, ConfirmMode, Confirmation, churn::Churn},
@@ -161,7 +164,13 @@ impl Plan {
             let object = is_batch.then(|| names.display.clone());
             let stops_first = prediction.has(WarningId::StopsFirst);
             let volumes = VolumeChange::find(&after, &[&document.spec]);
+            let rotations = if change.profile().rollout == RolloutRole::EarlierSpec {
+                undone_secret_rotations((&document.spec, &after), store)
+            } else {
+                Vec::new()
+            };
             let warnings = (prediction.warnings.into_iter())
+                .chain(rotations.iter().map(UndoneRotation::rollback_warning))
                 .chain(adjustments.iter().map(Warning::from))
                 .chain(volumes.iter().map(Warning::from));
             for warning in warnings {

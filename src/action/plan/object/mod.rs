@@ -11,6 +11,7 @@ pub(super) mod ports;
 pub(super) mod profile;
 pub(super) mod references;
 pub(super) mod refusal;
+pub(super) mod rotations;
 pub(super) mod stale_use;
 pub(super) mod target;
 

@@ -26,13 +26,14 @@ impl StackPlan {
     /// Builds a plan by comparing the recorded writes with the objects that were read. The effects
     /// on tasks are predicted from `store`.
     pub fn new(cluster: ClusterNo, recording: &Recording, store: &Store) -> Self {
-        let recording =
-            &*rollback::with_renewed_references(recording.without_blocked_writes(store), store);
+        let recording = recording.without_blocked_writes(store);
+        let recording = kept_secrets::with_rotated_secrets(recording, store);
+        let recording = &*rollback::with_renewed_references(recording, store);
         let mut builder = Builder::new(cluster, recording, store);
         match &recording.purpose {
             Purpose::Deploy => builder.deploy(),
             Purpose::Undo(written) => builder.undo(written),
-            Purpose::Rollback => builder.rollback(),
+            Purpose::Rollback | Purpose::PastDeploy => builder.rollback(),
             Purpose::RestorePolicies => builder.restore_policies(),
             Purpose::Content => builder.content(),
             Purpose::UndoRotation => builder.undo_rotation(),

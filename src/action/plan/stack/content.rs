@@ -14,12 +14,13 @@ use super::{
     KnownObjects, Purpose, RecordedWrite, Recording, StackChange, WriteTarget,
     rotate::{
         breaks_docker_deploy, existing_target, family_of, find_version, may_belong_to,
-        referenced_ids, replace_references_in, rotation_note, set_family, version_name,
+        referenced_ids, rotation_note, set_family, version_name,
     },
     scheduled::{can_wait_at_zero, has_run_in_progress, is_scheduled},
     secret_hashes::mark_as_successor,
 };
 use crate::{
+    plan::object::rotations::replace_references_in,
     plan::{
         object::{Document, command::update_command, id_of, name_of},
         review::StackAction,

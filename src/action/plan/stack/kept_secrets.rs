@@ -1,19 +1,26 @@
-//! Keeps a deploy from undoing the rotation of a secret, which may have replaced a leaked password.
+//! Keeps a deploy, or the return to an earlier one, from undoing the rotation of a secret. The
+//! rotation may have replaced a leaked password.
 
-use std::cmp::Reverse;
+use std::{borrow::Cow, cmp::Reverse};
 
 use serde_json::{Value, json};
-use skep_cluster::{Store, Subject, spec::items};
+use skep_cluster::{
+    Store, Subject,
+    spec::{items, same_spec},
+};
 
 use super::{
-    Blocker, RecordedWrite, Recording, StackPlan,
-    rotate::{family_of, referenced_ids, replace_references_in},
+    Blocker, Purpose, RecordedWrite, Recording, StackPlan,
+    rotate::{family_of, referenced_ids},
     secret_hashes::{hash_of, is_rotated_version, replaced_hashes},
     service::runs_again,
 };
 use crate::{
     plan::{
-        object::{id_of, name_of},
+        object::{
+            id_of, name_of,
+            rotations::{replace_references_in, undone_secret_rotations},
+        },
         risk::{Warning, WarningId},
     },
     spec::StackObject,
@@ -50,6 +57,40 @@ pub(super) fn keep_rotated_secrets(
     notes
 }
 
+/// Keeps the rotated secrets in the rollback to an earlier deploy. If those are the only difference,
+/// undoing their rotation is what the user has asked for.
+pub(super) fn with_rotated_secrets<'r>(
+    recording: Cow<'r, Recording>,
+    store: &Store,
+) -> Cow<'r, Recording> {
+    if recording.purpose != Purpose::PastDeploy {
+        return recording;
+    }
+    let current_spec = |write: &RecordedWrite| {
+        let service = recording.known_objects.by_name(write.kind, name_of(&write.body));
+        service.map_or(&Value::Null, |service| &service["Spec"])
+    };
+    let mut rotations = Vec::new();
+    for write in &recording.writes {
+        rotations.extend(undone_secret_rotations((current_spec(write), &write.body), store));
+    }
+
+    // A service that the rollback recreates needs the same version as the others.
+    let mut kept = (*recording).clone();
+    for rotation in &rotations {
+        kept.writes.iter_mut().for_each(|write| rotation.keep_secret_in(&mut write.body));
+
+        let text = format!("Keeps the rotated secret {}.", rotation.current.name);
+        let note = Warning::note(WarningId::RotationKept, text);
+        if !kept.warnings.contains(&note) {
+            kept.warnings.push(note);
+        }
+    }
+
+    let changes_more = kept.writes.iter().any(|write| !same_spec(current_spec(write), &write.body));
+    if changes_more { Cow::Owned(kept) } else { recording }
+}
+
 /// Returns an entry for each secret of which `listed` has only rotated versions. It has the ID of the
 /// newest version, so that the Compose files can keep the name of an external secret.
 pub(crate) fn stand_ins_for_removed_secrets(listed: &[Value]) -> Vec<Value> {
@@ -66,7 +107,7 @@ pub(crate) fn stand_ins_for_removed_secrets(listed: &[Value]) -> Vec<Value> {
 pub(super) fn rotation_kept(version: &Value) -> Warning {
     let family = family_of(version);
     let text = format!(
-        "Keeps the rotated secret {}, although the files have an earlier version. To go back, use \
+        "Keeps the rotated secret {}, although the files have an earlier version. To use that, pass \
          --rotate-secret {family}.",
         name_of(version)
     );

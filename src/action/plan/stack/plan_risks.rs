@@ -1,29 +1,23 @@
 //! Finds the risks of a deploy as a whole, including effects that Docker does not report.
 
-use crate::plan::{
-    object::id_of,
-    risk::{Details, Warning, WarningId},
-};
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use skep_cluster::{
     Drift, IMAGE_LABEL, ServiceDrift, Store,
-    rotation::{initial_passwords, is_truncated_version, rotation_family},
-    spec::{FieldDiff, TRANSFER_LABEL, field_label, is_stopped_spec, items, variables},
+    rotation::initial_passwords,
+    spec::{FieldDiff, TRANSFER_LABEL, field_label, is_stopped_spec, variables},
 };
 
 use super::{
-    Content, Recording, StackChange, StackPlan,
-    exclude::describe_exclusion,
-    history::is_same_image,
-    rotate::{may_be_same_family, reference_fields},
+    Content, Recording, StackChange, StackPlan, exclude::describe_exclusion, history::is_same_image,
 };
 use crate::{
     plan::{
         effects::{WiringChange, image_not_running, subnets, volumes::split_risks},
-        object::{document::replicas, name_of},
+        object::{document::replicas, id_of, name_of, rotations},
         review::StackAction,
+        risk::{Details, Warning, WarningId},
     },
     spec::{StackObject, VolumeChange, image::image_of},
 };
@@ -177,33 +171,12 @@ pub(super) fn started_service(change: &StackChange) -> Option<Warning> {
 pub(super) fn undone_rotations(change: &StackChange, store: &Store) -> Vec<Warning> {
     let mut warnings = Vec::new();
     for kind in [StackObject::Secret, StackObject::Config] {
-        let (list, id_key, name_key) = reference_fields(kind);
-        // Returns the family and the creation time of the object that a reference names.
-        let describe = |reference: &Value| {
-            let id = reference[id_key].as_str().unwrap_or_default();
-            let (labels, created) = match kind {
-                StackObject::Secret => store.secret(id).map(|s| (&s.labels[..], s.created)),
-                _ => store.config(id).map(|c| (&c.labels[..], c.created)),
-            }
-            .unwrap_or_default();
-            let name = reference[name_key].as_str().unwrap_or_default();
-            (rotation_family(name, labels).to_owned(), created)
-        };
-        let planned = change.after.pointer(list).map_or(&[][..], items);
-        for old in change.before.pointer(list).into_iter().flat_map(items) {
-            let Some(new) = planned.iter().find(|new| new["File"]["Name"] == old["File"]["Name"])
-            else {
-                continue;
-            };
-            let [current, earlier] = [old, new].map(|r| r[name_key].as_str().unwrap_or_default());
-            let [(old_family, old_created), (new_family, new_created)] = [old, new].map(describe);
-            let is_version = current != old_family || is_truncated_version(current);
-            let is_original = earlier == new_family && !is_truncated_version(earlier);
-            let is_earlier =
-                is_original || new_created.zip(old_created).is_some_and(|(new, old)| new < old);
-            if is_version && is_earlier && may_be_same_family(&old_family, &new_family) {
-                warnings.push(undone_rotation_warning(kind, current, earlier));
-            }
+        for undone in rotations::undone_rotations(kind, (&change.before, &change.after), store) {
+            warnings.push(undone_rotation_warning(
+                kind,
+                &undone.current.name,
+                &undone.earlier.name,
+            ));
         }
     }
     warnings

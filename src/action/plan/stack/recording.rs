@@ -101,9 +101,11 @@ pub enum Purpose {
     Deploy,
     /// Undoes the deploy that wrote these services, each with its version before that deploy.
     Undo(Vec<(ServiceId, u64)>),
-    /// Restores earlier specs without reinstating the previous deploy. That includes an undo that
-    /// recreates a service, whose new ID was not part of that deploy.
+    /// Undoes a deploy without reinstating the previous one. A recreated service, for example, has
+    /// an ID that was not part of that deploy.
     Rollback,
+    /// Restores the specs of an earlier deploy from the history.
+    PastDeploy,
     /// Restores the original update policies, during or after a canary rollout.
     RestorePolicies,
     /// Creates or rotates one secret or config.
@@ -116,7 +118,14 @@ pub enum Purpose {
 impl Purpose {
     /// Returns true if the specs came from the engine, so that they are written unmodified.
     pub(super) fn is_rollback(&self) -> bool {
-        matches!(self, Self::Undo(_) | Self::Rollback | Self::RestorePolicies | Self::UndoRotation)
+        matches!(
+            self,
+            Self::Undo(_)
+                | Self::Rollback
+                | Self::PastDeploy
+                | Self::RestorePolicies
+                | Self::UndoRotation
+        )
     }
 
     /// Returns true if the request is about a secret or config, and not about a stack.

@@ -284,7 +284,7 @@ impl Recording {
             stack: past.stack.clone(),
             command: format!("# back to an earlier deploy of stack {}", shell_quote(&past.stack)),
             warnings: past.skipped.clone(),
-            purpose: Purpose::Rollback,
+            purpose: Purpose::PastDeploy,
             ..Self::default()
         };
         for (service, current) in past.services.iter().zip(current_objects) {

@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use ring::{digest, pbkdf2};
 use serde_json::Value;
 use skep_cluster::{
-    rotation::{FAMILY_LABEL, HASH_DIGITS, family_name, is_truncated_version, version_prefix},
+    rotation::{FAMILY_LABEL, HASH_DIGITS, family_name, version_prefix},
     spec::items,
 };
 
@@ -19,7 +19,10 @@ use super::{
 };
 use crate::{
     plan::{
-        object::{id_of, name_of},
+        object::{
+            id_of, name_of,
+            rotations::{may_be_same_family, reference_fields, replace_references_in},
+        },
         risk::{Warning, WarningId},
     },
     spec::StackObject,
@@ -298,24 +301,9 @@ pub(super) fn may_belong_to(object: &Value, family: &str) -> bool {
     may_be_same_family(family_of(object), family)
 }
 
-/// Compares two family names. A truncated version that is its own family may belong to any family
-/// with the same prefix.
-pub(super) fn may_be_same_family(own: &str, other: &str) -> bool {
-    own == other || is_truncated_version(own) && version_prefix(own) == version_prefix(other)
-}
-
 /// Labels the spec of a secret or config as a version of `family`.
 pub(super) fn set_family(spec: &mut Value, family: &str) {
     set_label(spec, FAMILY_LABEL, Some(family));
-}
-
-/// Returns the path of the list in which a service spec refers to secrets or configs, and the keys
-/// of each reference's ID and name.
-pub(super) fn reference_fields(kind: StackObject) -> (&'static str, &'static str, &'static str) {
-    match kind {
-        StackObject::Secret => ("/TaskTemplate/ContainerSpec/Secrets", "SecretID", "SecretName"),
-        _ => ("/TaskTemplate/ContainerSpec/Configs", "ConfigID", "ConfigName"),
-    }
 }
 
 /// Returns the distinct IDs of the secrets or configs that a service spec refers to.
@@ -326,28 +314,6 @@ pub(super) fn referenced_ids(spec: &Value, kind: StackObject) -> Vec<&str> {
     ids.sort_unstable();
     ids.dedup();
     ids
-}
-
-/// Points every reference to the config or secret with the ID `old` at another object. The target,
-/// owner and mode of each reference stay the same.
-pub(super) fn replace_references_in(
-    spec: &mut Value,
-    kind: StackObject,
-    old: &str,
-    (new_id, new_name): (&str, &str),
-) {
-    let (list, id_key, name_key) = reference_fields(kind);
-    let references = spec.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
-    let references =
-        references.filter(|reference| reference[id_key] == old).filter_map(Value::as_object_mut);
-    for reference in references {
-        reference.insert(id_key.into(), new_id.into());
-        reference.insert(name_key.into(), new_name.into());
-    }
-    let path = "/TaskTemplate/ContainerSpec/Privileges/CredentialSpec/Config";
-    if let Some(config) = spec.pointer_mut(path).filter(|config| **config == *old) {
-        *config = new_id.into();
-    }
 }
 
 /// Returns the name of the version of `family` that has the base64-encoded content `data`.

@@ -6,8 +6,9 @@ use serde_json::Value;
 use skep_base::{sort::SharedSort, text::pluralize};
 use skep_cluster::{Drift, Store, rotation_base_name, spec::without_image_label};
 
-use super::{StackChange, StackPlan, image_changes::is_same_tag, rotate::reference_fields};
+use super::{StackChange, StackPlan, image_changes::is_same_tag};
 use crate::{
+    plan::object::rotations::reference_fields,
     plan::{
         object::policy::set_policy,
         review::{

@@ -11,7 +11,7 @@ use crate::plan::object::document::{replicas, set_field};
 
 const REPLICAS: [&str; 3] = ["Mode", "Replicated", "Replicas"];
 
-/// Returns true if a scheduler or a restart delay runs the service to completion again and again.
+/// Returns true if a scheduler or a restart delay repeatedly runs the service to completion.
 pub(super) fn is_scheduled(service: &Service, store: &Store) -> bool {
     let idle = service.idle_slots(store.tasks_of(&service.id), store);
     service.is_cron_job() || idle.values().any(|slot| matches!(slot, IdleState::NextRun(_)))
@@ -48,7 +48,7 @@ fn has_scheduled_replicas(spec: &Value) -> bool {
         && replicas(spec).is_some_and(|count| count == 0 || count == per_run.unwrap_or(1))
 }
 
-/// Returns `spec` with the replica count of `current`, if only a scheduler's run tells them apart.
+/// Returns `spec` with the replica count of `current`, if they differ only by a scheduler's run.
 pub(super) fn with_scheduled_replicas_of(current: &Value, spec: &Value) -> Value {
     let mut spec = spec.clone();
     if has_scheduled_replicas(current) && has_scheduled_replicas(&spec) {

@@ -91,7 +91,10 @@ impl StackPlan {
 
     /// Returns true if the plan deploys its services, rather than only restoring their policies.
     pub(crate) fn is_deploy(&self) -> bool {
-        matches!(self.purpose, Purpose::Deploy | Purpose::Undo(_) | Purpose::Rollback)
+        matches!(
+            self.purpose,
+            Purpose::Deploy | Purpose::Undo(_) | Purpose::Rollback | Purpose::PastDeploy
+        )
     }
 
     /// Returns true if the plan counts as a new deploy. Undoing a deploy does not, because it
