@@ -2,14 +2,10 @@
 
 use std::process::ExitCode;
 
-use clap::Parser;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use skep::{
     cluster::use_system_zone,
-    commands::{
-        cli::{Cli, disambiguate_demo_flag},
-        complete_names, print_usage, run,
-    },
+    commands::{cli::Cli, complete_names, print_usage, run},
     engine::connect::run_ssh_holder,
 };
 
@@ -25,7 +21,7 @@ fn main() -> ExitCode {
     }
     raise_open_file_limit();
     use_system_zone();
-    ExitCode::from(match Cli::try_parse_from(disambiguate_demo_flag(std::env::args_os())) {
+    ExitCode::from(match Cli::from_args(std::env::args_os()) {
         Ok(cli) => run(cli),
         Err(error) => print_usage(&error),
     })

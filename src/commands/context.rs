@@ -29,6 +29,7 @@ use crate::{
         output::print_notices,
         read_swarms::{Snapshots, read_swarms},
         stays::add_stays,
+        swarm_access::{swarm_access, with_prompt},
         target::TargetResolver,
         user::whoami,
     },
@@ -51,6 +52,8 @@ pub struct CommandContext<'f> {
     pub budget: Budget,
     /// The simulated Swarm, which runs until it is dropped.
     pub demo: Option<Demo>,
+    /// True if the command may offer the route through the Swarm.
+    offers_swarm_route: bool,
     notices_printed: Once,
     /// Keeps the SSH connections open that the selection has used.
     _resolver: TargetResolver,
@@ -90,6 +93,9 @@ impl<'f> CommandContext<'f> {
         for cluster in choice.clusters.iter_mut().chain(others) {
             cluster.read_only |= is_read_only;
             cluster.fail_on = file.fail_on;
+            if cli.via_swarm {
+                cluster.nodes.config.via_swarm = Some(true);
+            }
             cluster.timeline = history(file, demo.as_ref(), cluster.read_only).timeline;
         }
         let mut configured = ConfiguredClusters::default();
@@ -97,8 +103,9 @@ impl<'f> CommandContext<'f> {
             let clusters = configured_clusters(file, &docker).into();
             configured = ConfiguredClusters { clusters, dir: state_dir() };
         }
-        if cli.may_write() {
-            for cluster in &mut choice.clusters {
+        for cluster in &mut choice.clusters {
+            // A helper on a node is a write, even for a command that only reads.
+            if cli.may_write() || cluster.nodes.config.is_via_swarm() {
                 resolver.guard_writes(cluster, &configured).await?;
             }
         }
@@ -114,6 +121,7 @@ impl<'f> CommandContext<'f> {
             thresholds: file.triage.thresholds(),
             budget,
             demo,
+            offers_swarm_route: cli.may_write() && !cli.is_unattended,
             notices_printed: Once::new(),
             _resolver: resolver,
         })
@@ -146,6 +154,11 @@ impl<'f> CommandContext<'f> {
             tag_source: self.tag_source(),
             debug_image: cluster.nodes.config.debug_image.clone(),
         });
+        let mut access = swarm_access(cluster, &self.history, &session.swarm_name());
+        if self.offers_swarm_route {
+            access = access.map(|access| with_prompt(access, cluster));
+        }
+        session.nodes().set_swarm_access(access);
         self.configured.remember(session.manager().endpoint(), &session.store().info().id).await;
         add_stays(session.store_mut(), cluster).await;
         hide_from_output(session.store().hidden_values());

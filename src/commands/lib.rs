@@ -59,7 +59,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use clap::CommandFactory;
 use skep_config::{ConfigFile, default_path, shadowed_path};
 use skep_engine::connect::prompts::prompt_in_command;
-use skep_session::terminal::signals::is_in_background;
+use skep_session::{access::close_helpers, terminal::signals::is_in_background};
 use skep_triage::SiteRequests;
 
 use self::{
@@ -216,10 +216,12 @@ async fn run_with_config(cli: &Cli, file: &ConfigFile) -> Result<u8> {
     }
 
     let cx = CommandContext::new(cli, file, settings.budget).await?;
-    match &cli.command {
+    let result = match &cli.command {
         Some(command) => dispatch(&cx, command).await,
         None => tui::run(cx, cli, settings).await,
-    }
+    };
+    close_helpers().await;
+    result
 }
 
 async fn dispatch(cx: &CommandContext<'_>, command: &CliCommand) -> Result<u8> {

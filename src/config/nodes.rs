@@ -17,6 +17,8 @@ pub struct NodesConfig {
     pub defaults: NodeConfig,
     /// The image used for debug containers.
     pub debug_image: Option<String>,
+    /// Whether skep may reach a node through the Swarm without asking.
+    pub via_swarm: Option<bool>,
     /// Per-node overrides, keyed by hostname or node ID.
     pub overrides: BTreeMap<String, NodeConfig>,
 }
@@ -26,8 +28,8 @@ pub struct NodesConfig {
 #[serde(
     default,
     deny_unknown_fields,
-    expecting = "one of the settings ssh, jump, sudo, socket or debug_image, or a table of \
-        per-node settings"
+    expecting = "one of the settings ssh, jump, sudo, socket, via_swarm or debug_image, or a \
+        table of per-node settings"
 )]
 pub struct NodeConfig {
     /// The SSH destination, `[user@]host[:port]`. May contain [`NODE_PLACEHOLDERS`] placeholders.
@@ -69,6 +71,7 @@ impl NodesConfig {
         Self {
             defaults: self.defaults.or(&global.defaults),
             debug_image: self.debug_image.or_else(|| global.debug_image.clone()),
+            via_swarm: self.via_swarm.or(global.via_swarm),
             overrides,
         }
     }
@@ -94,7 +97,11 @@ impl NodesConfig {
     pub fn is_set(&self) -> bool {
         // `sudo` may be meant for the managers alone.
         let unset = NodeConfig { sudo: self.defaults.sudo, ..NodeConfig::default() };
-        self.defaults != unset || !self.overrides.is_empty()
+        self.defaults != unset || !self.overrides.is_empty() || self.is_via_swarm()
+    }
+
+    pub fn is_via_swarm(&self) -> bool {
+        self.via_swarm == Some(true)
     }
 }
 
@@ -117,6 +124,7 @@ impl<'de> Deserialize<'de> for NodesConfig {
                         "jump" => nodes.defaults.jump = Some(map.next_value()?),
                         "sudo" => nodes.defaults.sudo = Some(map.next_value()?),
                         "debug_image" => nodes.debug_image = Some(map.next_value()?),
+                        "via_swarm" => nodes.via_swarm = Some(map.next_value()?),
                         _ => drop(nodes.overrides.insert(key, map.next_value()?)),
                     }
                 }

@@ -11,6 +11,7 @@ use super::{
     error::Result,
     gate::{EngineResponse, Limits},
     lists::encode_json,
+    via_swarm::is_helper_name,
     wire::decode_event,
 };
 
@@ -182,6 +183,7 @@ impl EventReader {
                 continue;
             }
             match decode_event(line) {
+                Ok(event) if is_helper_name(event.attribute("name")) => {}
                 Ok(event) => events.push(event),
                 Err(error) => tracing::warn!(%error, "failed to decode an event"),
             }

@@ -10,6 +10,7 @@
 //! |---|---|
 //! | `lists`, `events`, `logs`, `writes` | The requests to a manager, each with its timeout |
 //! | `node`, `shell` | Requests and scripts on one node, and commands in its containers |
+//! | `via_swarm` | The temporary helpers that reach a node without SSH access |
 //! | `probe`, `error` | The API version, and the text of errors |
 //! | `wire` | The fields of Docker's JSON |
 //! | `gate` | The allow-list that every request passes |
@@ -48,6 +49,7 @@ mod stacks;
 mod swarm;
 mod transport_error;
 mod typed;
+mod via_swarm;
 mod wire;
 mod writes;
 
@@ -80,6 +82,7 @@ pub use shell::{
     ShellWriter, TerminalSize, process_tree,
 };
 pub use stacks::NamedNetwork;
+pub use via_swarm::{HelperConnection, HelperError, NodeHelper};
 pub use wire::{
     DecodedList, ServiceReader, TaskReader, decode_configs, decode_containers, decode_networks,
     decode_nodes, decode_secrets, decode_service,

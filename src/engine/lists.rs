@@ -1,5 +1,7 @@
 //! List and inspect requests. Task lists are decoded as they stream in, and all
 //! others are buffered.
+//!
+//! The lists leave out the helpers of [`super::via_swarm`], which are not part of the workload.
 
 use std::{
     sync::Arc,
@@ -22,6 +24,7 @@ use super::{
     gate::{EngineResponse, Limits, bare_path},
     json_array::DecodeErrors,
     parallel_task_reader::ParallelTaskReader,
+    via_swarm::{is_helper_name, is_helper_task},
     wire::{
         DecodedList, ServiceReader, decode_configs, decode_networks, decode_nodes, decode_secrets,
     },
@@ -104,6 +107,16 @@ impl Engine {
         Ok(tasks)
     }
 
+    /// Lists the tasks of the helper `name`, which other lists leave out.
+    pub(crate) async fn helper_tasks(&self, name: &str) -> Result<Vec<Task>> {
+        let mut list = self.tasks(&ListScope::Services(vec![name.into()])).await?;
+        let mut tasks = Vec::new();
+        while let Some(batch) = list.next_with_helpers().await? {
+            tasks.extend(batch);
+        }
+        Ok(tasks)
+    }
+
     /// Fetches only the services in `ids`, and fills in the rest from the reader's previous list.
     pub async fn services_by_id(
         &self,
@@ -144,8 +157,9 @@ impl Engine {
         let time = started_at.elapsed();
         let body = response.read_body().await?;
         let started_at = Instant::now();
-        let services =
+        let mut services =
             decode(&body).map_err(|reason| self.invalid_response("/services", &reason))?;
+        services.items.retain(|service| !is_helper_name(&service.name));
         Ok((
             services,
             ResponseCost { time, bytes: body.len() as u64, decoding: started_at.elapsed() },
@@ -155,7 +169,9 @@ impl Engine {
     /// Lists all Swarm-scoped networks and returns the cost of the request.
     pub async fn networks(&self) -> Result<(DecodedList<Network>, ResponseCost)> {
         let query = format!("?filters={}", encode_json(&json!({ "scope": ["swarm"] })));
-        self.objects("/networks", &query, decode_networks).await
+        let (mut networks, cost) = self.objects("/networks", &query, decode_networks).await?;
+        networks.items.retain(|network| !is_helper_name(&network.name));
+        Ok((networks, cost))
     }
 
     /// Lists all secrets. The engine never includes their contents.
@@ -343,6 +359,12 @@ impl TaskList {
     /// Fails if the response is truncated, malformed, stalled, or too large. The tasks returned so
     /// far are then incomplete.
     pub async fn next(&mut self) -> Result<Option<Vec<Task>>> {
+        let Some(mut tasks) = self.next_with_helpers().await? else { return Ok(None) };
+        tasks.retain(|task| !is_helper_task(task));
+        Ok(Some(tasks))
+    }
+
+    async fn next_with_helpers(&mut self) -> Result<Option<Vec<Task>>> {
         let pieces = self.next_chunks().await?;
         if pieces.is_empty() {
             return match self.readers.finish() {

@@ -81,6 +81,7 @@ mod tools;
 mod triage;
 mod usage;
 mod versions;
+mod via_swarm;
 mod virtual_machine;
 mod volume_files;
 mod volumes;

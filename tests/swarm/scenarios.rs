@@ -6,7 +6,7 @@ use super::{
     log_search, logins, logs, losses, maintenance, monitor, networks, node_reach, nodes, notation,
     objects, plans, production, proxy, quorum, reach, registry, releases, rollouts, rotation, sent,
     service_commands, shell, stacks, stored_data, swarm_page, tasks, triage, usage, versions,
-    virtual_machine, volume_files, volumes, watching, wiring, writes,
+    via_swarm, virtual_machine, volume_files, volumes, watching, wiring, writes,
 };
 
 pub struct Scenario {
@@ -280,6 +280,12 @@ pub const REGULAR: &[Scenario] = &[
     fresh(
         "volumes: a full disk, a cut connection and a killed skep lose nothing",
         volumes::failed_transfers_lose_nothing,
+    ),
+    custom("via Swarm: commands work on every engine", via_swarm::commands_work_on_every_engine),
+    custom("via Swarm: the UI offers the route once", via_swarm::ui_offers_the_route_once),
+    custom(
+        "via Swarm: a helper runs nothing from its image, and ends with skep",
+        via_swarm::helper_runs_nothing_from_its_image_and_ends_with_skep,
     ),
 ];
 

@@ -80,6 +80,7 @@ const SESSION_CLIENTS: [&str; 3] = ["ui", "monitor", "session::observer"];
 /// The only types of sessions and their I/O layers that the pure layers may import: those that
 /// commands and events carry, and the pure drivers that produce commands.
 const SESSION_PROTOCOL_TYPES: &[&str] = &[
+    "AccessOffer",
     "Call",
     "Collected",
     "Command",

@@ -4,7 +4,7 @@ mod effects;
 
 use std::{ffi::OsString, path::PathBuf};
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 pub(crate) use self::effects::Coverage;
 use crate::{
@@ -75,6 +75,15 @@ pub struct Cli {
     /// 'skep help contacts'.
     #[arg(long, global = true, help_heading = GLOBAL)]
     pub manager_only: bool,
+    /// If SSH can't reach a node, connect through the Swarm without asking.
+    ///
+    /// skep then starts a temporary task with root access on that node, and removes it when it exits.
+    /// See 'skep help via-swarm'.
+    #[arg(long, global = true, help_heading = GLOBAL)]
+    pub via_swarm: bool,
+    /// True if the subcommand has --yes or --dry-run, so that the user expects no plan to confirm.
+    #[arg(skip)]
+    pub(crate) is_unattended: bool,
     /// Show the values of variables in redirected output, JSON and reports, as on a screen
     #[arg(long, global = true, help_heading = GLOBAL)]
     pub reveal: bool,
@@ -259,6 +268,27 @@ pub enum CliCommand {
     },
     /// Print the man page
     Man,
+}
+
+impl Cli {
+    /// Parses a command line.
+    ///
+    /// # Errors
+    /// Returns the usage error, or the help that was requested.
+    pub fn from_args(args: impl Iterator<Item = OsString>) -> Result<Self, clap::Error> {
+        let mut command = Self::command();
+        let matches = command.try_get_matches_from_mut(disambiguate_demo_flag(args))?;
+        let mut cli =
+            Self::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
+
+        let mut innermost = &matches;
+        while let Some((_, subcommand)) = innermost.subcommand() {
+            innermost = subcommand;
+        }
+        let is_set = |flag| matches!(innermost.try_get_one(flag), Ok(Some(true)));
+        cli.is_unattended = is_set("yes") || is_set("dry_run");
+        Ok(cli)
+    }
 }
 
 /// Rewrites a bare `--demo` so that a subcommand, or an argument of one, is not parsed as a

@@ -24,6 +24,7 @@ use crate::shared::{
     error::{UNKNOWN, WithExitCode},
     output::{print, print_notices},
     read_swarms::swarm_scope,
+    swarm_access::swarm_access,
     table::json_text,
 };
 
@@ -63,7 +64,7 @@ pub async fn run(cx: &CommandContext<'_>, args: &NodesArgs) -> Result<u8> {
     let mut errors = Vec::new();
     let mut seen_ids = HashSet::new();
     for cluster in &cx.clusters {
-        for swarm in read_cluster_nodes(cluster, login).await {
+        for swarm in read_cluster_nodes(cx, cluster, login).await {
             match swarm {
                 Ok((id, rows)) if id.is_empty() || seen_ids.insert(id.clone()) => swarms.push(rows),
                 Ok(_) => {}
@@ -90,7 +91,11 @@ type SwarmNodes = (String, Vec<NodeRow>);
 
 /// Reads the nodes of each Swarm behind the cluster's endpoints, using the first manager of that
 /// Swarm to respond.
-async fn read_cluster_nodes(cluster: &ClusterTarget, login: bool) -> Vec<Result<SwarmNodes>> {
+async fn read_cluster_nodes(
+    cx: &CommandContext<'_>,
+    cluster: &ClusterTarget,
+    login: bool,
+) -> Vec<Result<SwarmNodes>> {
     let managers: Vec<_> = cluster.endpoints.iter().cloned().map(Connector::new).collect();
     if login {
         request_logins(try_logins(&managers).await.0).await;
@@ -99,7 +104,7 @@ async fn read_cluster_nodes(cluster: &ClusterTarget, login: bool) -> Vec<Result<
     let (selected, errors) = select_managers(managers, &loader, &swarm_scope(cluster)).await;
     let mut swarms = Vec::new();
     for Selected { manager, data: (store, _), .. } in selected {
-        swarms.push(read_swarm_nodes(cluster, manager.engine, &store, login).await);
+        swarms.push(read_swarm_nodes(cx, cluster, manager.engine, &store, login).await);
     }
     if swarms.is_empty() || cluster.may_span_clusters && swarms.len() > 1 {
         swarms.extend(errors.into_iter().map(|error| Err(error.into())));
@@ -108,6 +113,7 @@ async fn read_cluster_nodes(cluster: &ClusterTarget, login: bool) -> Vec<Result<
 }
 
 async fn read_swarm_nodes(
+    cx: &CommandContext<'_>,
     cluster: &ClusterTarget,
     engine: Engine,
     store: &Store,
@@ -121,6 +127,7 @@ async fn read_swarm_nodes(
     listed.shared_sort_by(|a, b| a.hostname.cmp(&b.hostname));
     let settings = if login { cluster.nodes.on_request() } else { cluster.nodes.clone() };
     let (engines, _) = NodeEngines::start(settings);
+    engines.set_swarm_access(swarm_access(cluster, &cx.history, &store.info().id));
     engines.use_manager(engine, NodeId::from(&*store.info().manager_id));
     if login {
         engines.log_in(&Vec::from_iter(listed.iter().map(|node| node.id.clone()))).await;

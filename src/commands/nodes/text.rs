@@ -2,6 +2,7 @@
 
 use skep_base::text::{clean, format_age, format_bytes, format_bytes_ratio};
 use skep_cluster::hosts::{VERSION_HEADINGS, version_matrix, version_widths};
+use skep_engine::connect::Transport;
 use skep_session::access::NodeAccess;
 
 use super::NodeRow;
@@ -39,6 +40,7 @@ fn row(line: &NodeRow) -> Vec<String> {
         _ => unknown(),
     };
     let access = match &line.details.access {
+        NodeAccess::Ssh { transport: Transport::ViaSwarm, .. } => "via Swarm".to_owned(),
         NodeAccess::Ssh { jump: true, .. } => "ssh via manager".to_owned(),
         access => access.label().to_owned(),
     };
@@ -137,10 +139,7 @@ mod tests {
                 machine: Some(Arc::new(typical.clone())),
             },
             NodeAccessStatus {
-                access: NodeAccess::Ssh {
-                    transport: skep_engine::connect::Transport::SshSocket,
-                    jump: true,
-                },
+                access: NodeAccess::Ssh { transport: Transport::SshSocket, jump: true },
                 machine: Some(Arc::new(outlier)),
             },
             NodeAccessStatus { access: none, machine: None },

@@ -2,20 +2,21 @@
 
 use std::sync::Arc;
 
-use super::output::show_progress;
+use super::{output::show_progress, swarm_access::swarm_access};
 use skep_cluster::{NodeId, Store};
 use skep_engine::{
     Engine,
     connect::{ClusterTarget, evidence_deadline},
 };
 use skep_session::{Collector, LogAccess, OwnRequests, observer::Observer};
+use skep_state::History;
 use skep_triage::{Problem, SiteRequests, evidence::Depth, problems};
 
 /// Returns the problems of the observer's store, with the evidence that the rules need at `depth`.
 pub async fn investigate(
     observer: &mut Observer,
     manager: &Engine,
-    cluster: &ClusterTarget,
+    (cluster, history): (&ClusterTarget, &History),
     own_requests: OwnRequests,
     mut depth: Depth,
 ) -> Vec<Arc<Problem>> {
@@ -29,6 +30,10 @@ pub async fn investigate(
     manager.restart_overall_timeout();
     let manager_node = NodeId::from(&*store.info().manager_id);
     let mut access = LogAccess::new(manager, manager_node, cluster.nodes.clone());
+    // A quick check would end before a helper has started.
+    if matches!(depth, Depth::Full(_)) {
+        access.nodes.set_swarm_access(swarm_access(cluster, history, &store.info().id));
+    }
     access.own_requests = own_requests;
     access.purpose = depth.purpose();
     let managers = store.nodes().filter(|node| node.manager.is_some());

@@ -173,7 +173,8 @@ async fn read_cluster(
         let depth = depth(observer.store(), observer.manager_now());
         let own_requests = OwnRequests::new(history, skew);
         let problems =
-            investigate(&mut observer, &manager.engine, cluster, own_requests, depth).await;
+            investigate(&mut observer, &manager.engine, (cluster, history), own_requests, depth)
+                .await;
         let mut snapshot =
             ClusterSnapshot { problems, ..ClusterSnapshot::from_observer(observer, name, age) };
         // The demo's socket is gone by the time that a command is pasted.

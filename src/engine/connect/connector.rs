@@ -10,7 +10,10 @@ use std::{
     time::Duration,
 };
 
-use futures_util::FutureExt;
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, Shared},
+};
 use hyper_util::{
     client::legacy::connect::{Connected, Connection},
     rt::TokioIo,
@@ -25,10 +28,12 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 use super::{
-    Endpoint, NodeRoute, PingHeaders, Process, SessionUse, SshError, SshSessions, Transport,
+    Endpoint, NodeRoute, OneTimeKey, PingHeaders, Process, SessionUse, SshError, SshSessions,
+    SshTarget, Transport,
     prompts::PendingLogin,
     ssh::{HEARTBEAT, Ssh},
     ssh::{
+        error::ssh_error,
         forwarded::SPARE_LIFETIME,
         login::{Destination, lock},
     },
@@ -51,8 +56,23 @@ struct Inner {
     tls: OnceLock<Result<Arc<rustls::ClientConfig>, TlsError>>,
     last_tls_error: LastTlsError,
     ssh: Option<Ssh>,
+    /// The login for commands on the host, if `ssh` reaches only the engine. Its first use starts it.
+    host_login: Option<Shared<BoxFuture<'static, Result<Ssh, SshError>>>>,
     /// The connections that are opened ahead of their requests.
     spares: Mutex<Vec<JoinHandle<io::Result<Stream>>>>,
+}
+
+impl Inner {
+    fn new(endpoint: Endpoint, ssh: Option<Ssh>) -> Self {
+        Self {
+            endpoint,
+            tls: Default::default(),
+            last_tls_error: Default::default(),
+            ssh,
+            host_login: None,
+            spares: Mutex::default(),
+        }
+    }
 }
 
 impl Connector {
@@ -74,14 +94,35 @@ impl Connector {
         Self::with_ssh(route.endpoint.clone(), ssh)
     }
 
-    fn with_ssh(endpoint: Endpoint, ssh: Option<Ssh>) -> Self {
+    /// Logs in with `key` to a server that serves one connection. See [`OneTimeKey::log_in`].
+    pub(crate) async fn one_time(
+        key: OneTimeKey,
+        target: SshTarget,
+        host_key: &str,
+        carry: impl FnOnce(TcpStream),
+    ) -> Result<Self, SshError> {
+        let ssh = key.log_in(target.clone(), host_key, carry).await?;
+        Ok(Self::with_ssh(Endpoint::Ssh(target), Some(ssh)))
+    }
+
+    /// Returns a connector to the same engine, whose commands and tunnels use the result of `login`.
+    pub(crate) fn with_host(
+        &self,
+        login: impl Future<Output = Result<Self, String>> + Send + 'static,
+    ) -> Self {
+        let login = login.map(|host| {
+            let host = host.map_err(ssh_error)?;
+            host.ssh().cloned().ok_or_else(|| ssh_error("the host doesn't use SSH"))
+        });
+        let host_login = Some(login.boxed().shared());
         Self(Arc::new(Inner {
-            endpoint,
-            tls: Default::default(),
-            last_tls_error: Default::default(),
-            ssh,
-            spares: Mutex::default(),
+            host_login,
+            ..Inner::new(self.endpoint().clone(), self.0.ssh.clone())
         }))
+    }
+
+    fn with_ssh(endpoint: Endpoint, ssh: Option<Ssh>) -> Self {
+        Self(Arc::new(Inner::new(endpoint, ssh)))
     }
 
     pub fn endpoint(&self) -> &Endpoint {
@@ -90,6 +131,9 @@ impl Connector {
 
     /// Returns the transport in use.
     pub fn transport(&self) -> Transport {
+        if self.0.host_login.is_some() {
+            return Transport::ViaSwarm;
+        }
         match (&self.0.endpoint, &self.0.ssh) {
             (_, Some(ssh)) => ssh.transport(),
             (Endpoint::Unix(_), _) => Transport::Local,
@@ -163,7 +207,8 @@ impl Connector {
     /// # Errors
     /// Fails if ssh fails, or if the command times out or prints nothing.
     pub async fn run(&self, command: &str) -> Option<Result<String, SshError>> {
-        Some(self.0.ssh.as_ref()?.run(command).await)
+        let host = self.host_ssh().await?;
+        Some(async { host?.run(command).await }.await)
     }
 
     /// Starts `command` with `sh`: over SSH, or on this machine if the endpoint
@@ -176,12 +221,14 @@ impl Connector {
             let mut shell = tokio::process::Command::new("sh");
             return Some(Process::spawn(shell.args(["-c", command])));
         }
-        Some(self.0.ssh.as_ref()?.shell(command, SessionUse::Operation).await)
+        let host = self.host_ssh().await?;
+        Some(async { host?.shell(command, SessionUse::Operation).await }.await)
     }
 
     /// Starts `command` with `sh` in a terminal on the remote host. Returns `None` without SSH.
     pub(crate) async fn terminal(&self, command: &str) -> Option<Result<Process, SshError>> {
-        Some(self.ssh()?.terminal(command).await)
+        let host = self.host_ssh().await?;
+        Some(async { host?.terminal(command).await }.await)
     }
 
     /// Lets the remote host detect a lost connection for as long as the result is kept.
@@ -191,13 +238,21 @@ impl Connector {
     /// Other transports need nothing, because the engine enables TCP keepalives.
     pub async fn start_heartbeat(&self) -> impl Send + use<> {
         // With `dial-stdio`, the upload's channel brings its own heartbeat.
-        let ssh = self.ssh().filter(|ssh| ssh.transport() == Transport::SshSocket)?;
+        let ssh = self.ssh().filter(|_| self.transport() == Transport::SshSocket)?;
         ssh.shell(HEARTBEAT, SessionUse::Operation).await.ok()
     }
 
     /// Returns the SSH connection if the endpoint uses SSH.
     pub(super) fn ssh(&self) -> Option<&Ssh> {
         self.0.ssh.as_ref()
+    }
+
+    /// Returns the SSH connection for commands on the host, if the endpoint uses SSH.
+    pub(super) async fn host_ssh(&self) -> Option<Result<Ssh, SshError>> {
+        match &self.0.host_login {
+            Some(login) => Some(login.clone().await),
+            None => self.0.ssh.clone().map(Ok),
+        }
     }
 
     /// Starts to open connections for `count` requests that will follow a ping, so that they don't

@@ -39,6 +39,7 @@ pub use ssh::error::{SshError, SshErrorKind};
 pub use ssh::forwarded::PingHeaders;
 pub use ssh::holder::run_ssh_holder;
 pub use ssh::login::reset_login_backoff;
+pub(crate) use ssh::one_time::OneTimeKey;
 pub use ssh::session_pool::{EngineSession, IDLE_TIMEOUT};
 pub use ssh::sessions::{SessionUse, SshSessions};
 pub use tls::{TlsError, TlsFiles, describe_error as describe_tls_error};

@@ -72,8 +72,8 @@ impl Connector {
     /// # Errors
     /// Fails if the connection is refused or sshd doesn't allow forwarding.
     pub async fn open_tunnel(&self, address: SocketAddr) -> io::Result<Tunnel> {
-        if let Some(ssh) = self.ssh() {
-            return super::ssh::tunnel::open(&ssh.master().await?.control_socket(), address).await;
+        if let Some(ssh) = self.host_ssh().await {
+            return super::ssh::tunnel::open(&ssh?.master().await?.control_socket(), address).await;
         }
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;

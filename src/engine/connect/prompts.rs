@@ -19,7 +19,7 @@ static PROMPT_TIME: Mutex<Duration> = Mutex::new(Duration::ZERO);
 
 enum FrontEnd {
     Command,
-    Ui { requests: mpsc::UnboundedSender<LoginRequest>, hint: String },
+    Ui { requests: mpsc::UnboundedSender<LoginRequest>, reconnect_key: String },
 }
 
 /// A login that needs a prompt.
@@ -60,8 +60,8 @@ pub fn prompt_in_command() {
 /// Sends all further logins to the UI, in which `reconnect_key` starts a login.
 pub fn prompt_in_ui(reconnect_key: &str) -> mpsc::UnboundedReceiver<LoginRequest> {
     let (requests, receiver) = mpsc::unbounded_channel();
-    let hint = format!("press {reconnect_key} to log in");
-    let _ = FRONT_END.set(FrontEnd::Ui { requests, hint });
+    let reconnect_key = reconnect_key.to_owned();
+    let _ = FRONT_END.set(FrontEnd::Ui { requests, reconnect_key });
     receiver
 }
 
@@ -69,10 +69,15 @@ pub fn can_prompt() -> bool {
     FRONT_END.get().is_some()
 }
 
+/// Returns the key that starts a login, if the UI is running.
+pub fn ui_login_key() -> Option<&'static str> {
+    let FrontEnd::Ui { reconnect_key, .. } = FRONT_END.get()? else { return None };
+    Some(reconnect_key)
+}
+
 /// Returns the advice for a login that needs a prompt, if the UI is running.
-pub fn ui_login_hint() -> Option<&'static str> {
-    let FrontEnd::Ui { hint, .. } = FRONT_END.get()? else { return None };
-    Some(hint)
+pub fn ui_login_hint() -> Option<String> {
+    ui_login_key().map(|key| format!("press {key} to log in"))
 }
 
 /// Returns the total time spent at prompts, which deadlines should not count.

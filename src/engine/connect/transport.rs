@@ -13,6 +13,8 @@ pub enum Transport {
     SshSocket,
     /// SSH running `docker system dial-stdio` on the remote host.
     SshStdio,
+    /// SSH to a temporary helper, which the manager reaches over an overlay network.
+    ViaSwarm,
     /// TCP with TLS.
     Tls,
     /// TLS without verification of the server's certificate.
@@ -35,6 +37,7 @@ impl Transport {
             Self::Ssh => "ssh",
             Self::SshSocket => "ssh, forwarded socket",
             Self::SshStdio => "ssh, dial-stdio",
+            Self::ViaSwarm => "through the Swarm",
             Self::Tls => "TLS",
             Self::TlsUnverified => "TLS, not verified",
             Self::TcpLocal => "plain tcp",

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{
     command::host_error,
-    transfer::{HELPER_MOUNT, volume_mount},
+    transfer::{HELPER_MOUNT, new_helper_name, volume_mount},
 };
 use crate::{
     Output,
@@ -19,7 +19,7 @@ use crate::{
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The directories that a host's programs need. Only some architectures have the last one.
-const PROGRAM_DIRECTORIES: [&str; 4] = ["/usr", "/bin", "/lib", "/lib64"];
+pub(crate) static PROGRAM_DIRECTORIES: [&str; 4] = ["/usr", "/bin", "/lib", "/lib64"];
 /// The maximum size of the error output that is kept.
 const MAX_STDERR_BYTES: usize = 4 << 10;
 /// Precedes the exit code of a helper's script in its error output.
@@ -52,32 +52,41 @@ impl Engine {
         owner: &str,
         script: HelperScript<'_>,
     ) -> Result<HelperOutput> {
-        let create = async |directories: &[&str]| {
-            self.create_helper_container(helper_config(volume, directories, script), owner).await
-        };
-        let name = match create(&PROGRAM_DIRECTORIES).await {
+        let config = |directories: &[&str]| helper_config(volume, directories, script);
+        let stream = self.start_helper_container(None, owner, config).await?;
+        Ok(HelperOutput { stream, stderr: String::new(), exit_code: None, program: script.program })
+    }
+
+    /// Starts a container from the helper image, and returns its streams. `config` receives the
+    /// directories of the host's programs. Without a `name`, the container gets a random one.
+    pub(crate) async fn start_helper_container(
+        &self,
+        name: Option<&str>,
+        owner: &str,
+        config: impl Fn(&[&str]) -> Value,
+    ) -> Result<ShellStream> {
+        let name = name.map_or_else(new_helper_name, str::to_owned);
+        let create = |directories| self.create_named_helper(&name, config(directories), owner);
+        match create(&PROGRAM_DIRECTORIES).await {
             Err(EngineError::Api { status: 400, .. }) => create(&PROGRAM_DIRECTORIES[..3]).await?,
             created => created?,
-        };
+        }
+        self.attach_and_start(&name).await
+    }
 
+    /// Starts the container `name` and returns its streams. Removes it if it doesn't start.
+    pub(crate) async fn attach_and_start(&self, name: &str) -> Result<ShellStream> {
         let start = async {
             let attach = format!("/containers/{name}/attach?stream=1&stdin=1&stdout=1&stderr=1");
             let upgraded = self.gate.upgrade(&attach, Bytes::new(), REQUEST_TIMEOUT).await?;
             self.post(&format!("/containers/{name}/start"), Bytes::new(), REQUEST_TIMEOUT).await?;
             Ok(ShellStream::new(upgraded, false, self.endpoint().to_string()))
         };
-        match start.await {
-            Ok(stream) => Ok(HelperOutput {
-                stream,
-                stderr: String::new(),
-                exit_code: None,
-                program: script.program,
-            }),
-            Err(error) => {
-                let _ = self.remove_container(&name).await;
-                Err(error)
-            }
+        let started = start.await;
+        if started.is_err() {
+            let _ = self.remove_container(name).await;
         }
+        started
     }
 }
 

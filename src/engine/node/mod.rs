@@ -28,6 +28,7 @@ use serde::Deserialize;
 use skep_base::text::truncate_message;
 use skep_cluster::{Node, NodeId, Timestamp, hosts::Machine, volumes::EngineSetup};
 
+pub(crate) use self::host_programs::PROGRAM_DIRECTORIES;
 pub use self::{
     archive::ArchiveStream,
     attributes::{AttributeScan, is_portable_attribute},

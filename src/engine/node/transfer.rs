@@ -210,20 +210,21 @@ impl Engine {
             "Entrypoint": ["/none"],
             "HostConfig": { "NetworkMode": "none", "Mounts": [volume_mount(volume, writes)] },
         });
-        self.create_helper_container(config, owner).await
+        let name = new_helper_name();
+        self.create_named_helper(&name, config, owner).await.map(|()| name)
     }
 
-    /// Creates a container from the helper image with the settings in `body`, and returns its name.
-    pub(super) async fn create_helper_container(
+    /// Creates the container `name` from the helper image, with the settings in `body`.
+    pub(super) async fn create_named_helper(
         &self,
+        name: &str,
         mut body: Value,
         owner: &str,
-    ) -> Result<String> {
+    ) -> Result<()> {
         if let Some(settings) = body.as_object_mut() {
             settings.insert("Image".into(), HELPER_IMAGE.into());
             settings.insert("Labels".into(), json!({ HELPER_LABEL: owner }));
         }
-        let name = format!("skep-helper-{:016x}", fastrand::u64(..));
         let path = format!("/containers/create?name={name}");
         let create = || self.post(&path, body.to_string().into(), REQUEST_TIMEOUT);
         let mut created = create().await;
@@ -236,7 +237,7 @@ impl Engine {
             check_progress(&self.post(&import, archive, REQUEST_TIMEOUT).await?)?;
             created = create().await;
         }
-        created.map(|_| name)
+        created.map(drop)
     }
 
     /// Removes the image of the helper containers.
@@ -295,6 +296,10 @@ impl Engine {
         let response = self.gate.send_archive(Method::POST, path, chunks).await?;
         check_progress(&response.read_body().await?)
     }
+}
+
+pub(super) fn new_helper_name() -> String {
+    format!("skep-helper-{:016x}", fastrand::u64(..))
 }
 
 /// Returns the mount with which a helper container gets `volume`.

@@ -16,6 +16,7 @@ pub use nodes::{
         read_volumes,
     },
     survey::survey_nodes,
+    swarm_route::{AccessOffer, Consent, SwarmAccess, close_helpers},
 };
 pub use shell::{
     OpenShells, ShellError, ShellHandle, ShellInput, ShellIo, ShellOutcome, ShellOutput,

@@ -90,6 +90,7 @@ impl Actor {
         let is_writing = || writes.as_ref().is_some_and(PlanWriter::is_busy);
         self.nodes.use_manager(engine.clone(), (&*probe.info.manager_id).into());
         let starter = self.shell_starter(&engine, &probe);
+        self.allow_swarm_access(starter.as_ref());
         self.clean_up_shells(starter.as_ref());
         self.resolve_pending_writes(writes.as_ref());
 

@@ -1,4 +1,4 @@
-//! Starts the SSH logins that may prompt.
+//! Starts the logins that may need the user.
 
 use skep_cluster::NodeId;
 use skep_engine::connect::{
@@ -6,23 +6,48 @@ use skep_engine::connect::{
     prompts::{prompt_for_manager, request_logins},
     reset_login_backoff,
 };
+use tokio::sync::mpsc;
 
 use super::Actor;
-use crate::try_logins;
+use crate::{
+    Event,
+    access::{ShellStarter, SwarmAccess},
+    try_logins,
+};
 
 impl Actor {
     /// Prompts for the managers that need it, and then for the nodes that a view is missing.
     pub(super) fn log_in_again(&self) {
         reset_login_backoff();
         let managers = self.manager_connectors();
-        let nodes = self.nodes.pending_logins();
+        let engines = self.nodes.clone();
+        let nodes = engines.nodes_awaiting_user();
         tokio::spawn(async move {
-            let (mut logins, is_disconnected) = try_logins(&managers).await;
-            if !is_disconnected {
-                logins.extend(nodes.await.unwrap_or_default());
-            }
+            let (logins, is_disconnected) = try_logins(&managers).await;
             request_logins(logins).await;
+            if !is_disconnected {
+                engines.log_in(&nodes.await.unwrap_or_default()).await;
+            }
         });
+    }
+
+    /// Lets the nodes be reached through the Swarm that `starter` is for, unless it is read-only.
+    pub(super) fn allow_swarm_access(&self, starter: Option<&ShellStarter>) {
+        let Some((write, starter)) = self.config.grant.clone().zip(starter) else { return };
+        let (sender, mut offers) = mpsc::unbounded_channel();
+        let out = self.out.clone();
+        tokio::spawn(async move {
+            while let Some(offer) = offers.recv().await {
+                let _ = out.send(Event::AccessOffer(offer)).await;
+            }
+        });
+        self.nodes.set_swarm_access(Some(SwarmAccess {
+            grants: (write, starter.grant.clone()),
+            audit: starter.audit.clone(),
+            swarm: starter.swarm.clone(),
+            consent: self.swarm_consent.clone(),
+            offers: Some(sender),
+        }));
     }
 
     pub(super) fn log_in_to_node(&self, node: NodeId) {

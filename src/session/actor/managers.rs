@@ -220,6 +220,7 @@ impl Actor {
     fn drop_grants(&mut self) {
         self.config.grant = None;
         self.config.shell = None;
+        self.nodes.set_swarm_access(None);
         self.forward_tasks.abort_all();
     }
 

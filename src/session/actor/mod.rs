@@ -37,6 +37,7 @@ use tokio::{
 
 use crate::{
     LocalSources,
+    access::Consent,
     access::{
         clock::wall_clock,
         exit_feed::MAX_QUEUED_EXITS,
@@ -125,6 +126,7 @@ pub(super) struct Actor {
     own_requests: super::OwnRequests,
     nodes: NodeEngines,
     node_settings: Arc<NodeSettings>,
+    swarm_consent: Consent,
     exit_sender: mpsc::Sender<TaskExit>,
     /// The task exits that the manager's engine and the connected nodes report.
     exits: mpsc::Receiver<TaskExit>,
@@ -207,6 +209,8 @@ impl Actor {
         });
         let prometheus = config.nodes.prometheus.take();
         let node_settings = Arc::new(config.nodes.clone());
+        let swarm_consent =
+            Consent::in_advance(config.nodes.config.is_via_swarm(), config.shell.as_ref());
         let (nodes, updates) = NodeEngines::start(std::mem::take(&mut config.nodes));
         let sampler = Sampler::new(SampleSources { nodes: nodes.clone(), prometheus }, out.clone());
         tokio::spawn(forward_node_updates(updates, out.clone()));
@@ -239,6 +243,7 @@ impl Actor {
             own_requests: Default::default(),
             nodes,
             node_settings,
+            swarm_consent,
             exit_sender,
             exits,
             containers: ContainerPoller::default(),

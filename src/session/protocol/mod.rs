@@ -36,7 +36,7 @@ pub use self::{
 };
 use crate::{
     Collected,
-    access::nodes::{NodeAccessError, NodeAccessStatus},
+    access::{AccessOffer, NodeAccessError, NodeAccessStatus},
     forward::ForwardEvent,
     job::{Job, JobEvent},
     logs::search::{LogSearch, SearchUpdate},
@@ -289,6 +289,8 @@ pub enum Event {
     PastEvents(Vec<EngineEvent>),
     /// The access status and host metrics of a node.
     Node(NodeId, Box<NodeAccessStatus>),
+    /// An action needs nodes that only the route through the Swarm can reach.
+    AccessOffer(AccessOffer),
     /// The containers of a node, or the reason that they cannot be listed.
     Containers(NodeId, Box<Result<DecodedList<Container>, NodeAccessError>>),
     /// Usage samples from one source, or the reason that it has none.

@@ -1,13 +1,17 @@
 //! Opens a shell in a task's container or on a node: hands over the terminal and reports the result.
 
-use skep_action::plan::{Approved, Confirmation, HostShellPlan, ShellPlan};
+use skep_action::plan::{Approved, Confirmation, HostShellPlan, ShellPlan, SwarmAccessPlan};
 use skep_cluster::Subject;
 use skep_session::{
     Session,
-    access::{ShellError, ShellHandle},
+    access::{AccessOffer, ShellError, ShellHandle},
 };
 
-use crate::{operate::Operator, popup::Waiting, state::effect::Effect};
+use crate::{
+    operate::Operator,
+    popup::{Waiting, review::AccessReview},
+    state::effect::Effect,
+};
 
 const NO_SHELL: &str = "This container has no shell. You can start a debug container instead:";
 
@@ -65,6 +69,15 @@ impl Operator<'_> {
         let indicator = Waiting::new("Starting", format!("a shell on {}", approved.plan().host));
         let shell = self.cluster.call(Session::host_shell, approved);
         self.wait(indicator, shell, |operator, shell| operator.hand_over(shell));
+    }
+
+    /// Shows the plan for reaching nodes through the Swarm. Closing it declines `offer`.
+    pub(crate) fn offer_swarm_access(&mut self, offer: AccessOffer) {
+        let settings = &self.cluster.settings;
+        let Some(grant) = &settings.shell else { return };
+        let name = settings.has_custom_name.then_some(settings.name.as_str());
+        let plan = SwarmAccessPlan::new(grant, name, offer.hosts.clone());
+        self.review(AccessReview { plan, offer }, None);
     }
 
     /// Hands the terminal to a shell. If the user cancels the wait instead, the shell's handle is

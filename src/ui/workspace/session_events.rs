@@ -91,6 +91,8 @@ impl Workspace<'_> {
             }
             Event::DeployedFiles(files) => self.operator().handle_deployed_files(files),
 
+            Event::AccessOffer(offer) => self.operator().offer_swarm_access(offer),
+
             // Forwards and jobs
             Event::Forward(token, event) => self.operator().handle_forward_event(token, event),
             Event::JobReady(job) => {

@@ -8,6 +8,7 @@ pub(super) mod plugin;
 pub(super) mod probe;
 pub(super) mod shell;
 pub(super) mod swarm;
+mod swarm_access;
 pub mod task;
 pub mod transfer;
 
@@ -21,4 +22,5 @@ pub use self::{
     },
     shell::{ShellPlan, ShellRefusal, TaskContainer},
     swarm::{ApprovedSwarmChange, SwarmChange, SwarmReport, TokenRotation},
+    swarm_access::SwarmAccessPlan,
 };

@@ -10,6 +10,7 @@ pub(super) mod forwarded;
 pub(super) mod holder;
 pub(super) mod login;
 pub(super) mod master;
+pub(super) mod one_time;
 pub(super) mod session_pool;
 pub(super) mod sessions;
 pub(super) mod tunnel;

@@ -3,18 +3,18 @@
 use std::{sync::Arc, time::Duration};
 
 use skep_base::text::truncate_message;
-use skep_cluster::{Node, NodeId};
+use skep_cluster::{Availability, Node, NodeId};
 use skep_engine::{
     Engine, NodeInfo,
     connect::{
         Connector, Endpoint, NodeAddress, NodeRoute, NodeSettings, RouteError, SshError,
         SshErrorKind, node_route,
-        prompts::{PendingLogin, ui_login_hint},
+        prompts::{PendingLogin, ui_login_hint, ui_login_key},
     },
 };
 use tokio::{sync::Semaphore, time::sleep};
 
-use super::{NodeAccess, NodeAccessError, node_entry::NodeConnection};
+use super::{NodeAccess, NodeAccessError, node_entry::NodeConnection, swarm_route::SwarmRoute};
 use crate::access::{clock::wall_clock, nodes::pool::EngineAndNode};
 
 /// Limits concurrent logins across the process, because sshd rejects bursts of connections.
@@ -29,6 +29,7 @@ const MANAGER_ONLY_HINT: &str = "see 'skep help manager-only'";
 /// Connects to a node, using the address that the current manager reports for it.
 pub(super) async fn log_in(
     settings: Arc<NodeSettings>,
+    swarm_route: Arc<SwarmRoute>,
     manager: Option<EngineAndNode>,
     node: NodeId,
 ) -> Result<NodeConnection, NodeAccessError> {
@@ -65,21 +66,76 @@ pub(super) async fn log_in(
         let hint = "on a real Swarm, skep connects over SSH (see 'skep help nodes')";
         return Err(NodeAccessError::new("the simulated Swarm has no machines to log in to", hint));
     }
-    let route = route.map_err(|error| NodeAccessError::new(error.to_string(), hint(&settings)))?;
+    let route = route.map_err(|error| NodeAccessError::new(error.to_string(), hint(&settings)));
+    let direct = async { log_in_directly(&settings, &route?, &manager, &details).await };
+    match direct.await {
+        Err(error) if details.is_up() && !details.is_embedded() => {
+            Box::pin(log_in_via_swarm(&settings, &swarm_route, &manager, &details, error)).await
+        }
+        result => result,
+    }
+}
 
+/// Connects to `node` over its own SSH server or TCP port.
+async fn log_in_directly(
+    settings: &NodeSettings,
+    route: &NodeRoute,
+    manager: &Engine,
+    node: &Node,
+) -> Result<NodeConnection, NodeAccessError> {
     let _turn = LOGIN_PERMITS.acquire().await;
-    let connector = Connector::to_node(&route, manager.connector());
+    let connector = Connector::to_node(route, manager.connector());
     if let Err(error) = connect(&connector).await {
-        let name = details.hostname.to_string();
+        let name = node.hostname.to_string();
         let login = error.needs_prompt().then_some(PendingLogin { name, connector });
-        return Err(NodeAccessError { login, ..login_error(&settings, &route, &details, &error) });
+        return Err(NodeAccessError { login, ..login_error(settings, route, node, &error) });
+    }
+    identify(settings, connector, route.jump, node).await
+}
+
+/// Connects to `node` through the Swarm if the user has agreed to that. Otherwise, returns the
+/// `error` of the direct login with advice about this route.
+async fn log_in_via_swarm(
+    settings: &NodeSettings,
+    swarm_route: &SwarmRoute,
+    manager: &Engine,
+    node: &Node,
+    mut error: NodeAccessError,
+) -> Result<NodeConnection, NodeAccessError> {
+    if let Some(access) = swarm_route.agreed_access() {
+        let socket = settings.config.for_node(&node.hostname, node.id.as_str()).socket;
+        let socket = socket.filter(|path| !path.contains('{'));
+        let connector = swarm_route.connect(access, manager, (node, socket.as_deref())).await;
+        let connector = connector.map_err(|reason| {
+            let reason = format!("no access through the Swarm: {reason}");
+            NodeAccessError::new(truncate_message(&reason), "see 'skep help via-swarm'")
+        })?;
+        return identify(settings, connector, false, node).await;
     }
 
+    if swarm_route.is_possible() && node.availability == Availability::Active {
+        error.offered_host = Some(node.hostname.to_string());
+        error.hint = match ui_login_key() {
+            Some(_) if error.needs_prompt() => error.hint,
+            Some(key) => format!("press {key} to connect through the Swarm, or {}", error.hint),
+            None => format!("pass --via-swarm, or {}", error.hint),
+        };
+    }
+    Err(error)
+}
+
+/// Returns the connection over `connector`, provided that it leads to `node`.
+async fn identify(
+    settings: &NodeSettings,
+    connector: Connector,
+    jump: bool,
+    node: &Node,
+) -> Result<NodeConnection, NodeAccessError> {
     let mut engine = Engine::new(connector);
     let info = engine.node_info(wall_clock).await;
-    let info = info.map_err(|e| NodeAccessError::new(e.to_string(), hint(&settings)))?;
-    let access = NodeAccess::from_transport(engine.transport(), route.jump);
-    verify_identity(engine, info, access, &node, &details.hostname)
+    let info = info.map_err(|e| NodeAccessError::new(e.to_string(), hint(settings)))?;
+    let access = NodeAccess::from_transport(engine.transport(), jump);
+    verify_identity(engine, info, access, &node.id, &node.hostname)
 }
 
 /// Returns the route to the engine of `node`.
@@ -140,12 +196,13 @@ fn login_error(
     let through = if route.jump { " through the manager" } else { "" };
     let reason = format!("{}{through}: {error}", route.endpoint);
     let hint = match &route.endpoint {
-        Endpoint::Ssh(_) if error.needs_prompt() => ui_login_hint()
-            .unwrap_or(match error.kind {
+        Endpoint::Ssh(_) if error.needs_prompt() => ui_login_hint().unwrap_or_else(|| {
+            let hint = match error.kind {
                 SshErrorKind::UnknownHostKey => "run 'skep nodes --login' to verify the host keys",
                 _ => "set up an SSH key, or test a password with 'skep nodes --login'",
-            })
-            .to_owned(),
+            };
+            hint.to_owned()
+        }),
         _ if error.kind == SshErrorKind::ChangedHostKey => {
             "verify the new fingerprint on the node first".to_owned()
         }

@@ -12,6 +12,7 @@ pub(crate) mod pool;
 pub mod sockets;
 pub mod storage;
 pub mod survey;
+pub mod swarm_route;
 
 use std::sync::Arc;
 
@@ -27,7 +28,10 @@ use skep_engine::{
 };
 use tokio::sync::{mpsc, oneshot};
 
-use self::pool::{NodePool, NodeRequest, PoolTimings};
+use self::{
+    pool::{NodePool, NodeRequest, PoolTimings},
+    swarm_route::{SwarmAccess, SwarmRoute},
+};
 
 /// The reason that a node's engine can't be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +42,8 @@ pub struct NodeAccessError {
     pub hint: String,
     /// The interactive login that might resolve the error.
     pub login: Option<PendingLogin>,
+    /// The node's name, if the route through the Swarm might resolve the error.
+    pub offered_host: Option<String>,
     /// Whether the node has been removed from the Swarm.
     pub node_removed: bool,
 }
@@ -92,7 +98,7 @@ impl NodeAccess {
     fn from_transport(transport: Transport, jump: bool) -> Self {
         match transport {
             Transport::Local => Self::Local,
-            Transport::Ssh | Transport::SshSocket | Transport::SshStdio => {
+            Transport::Ssh | Transport::SshSocket | Transport::SshStdio | Transport::ViaSwarm => {
                 Self::Ssh { transport, jump }
             }
             Transport::Tls
@@ -124,14 +130,20 @@ pub struct NodeEngines {
     /// In manager-only mode, `pool` reaches only the manager, and this second pool reaches all
     /// nodes. The two share no connection, so background reads can't use one that an action opened.
     pool_on_request: Option<PoolHandle>,
+    swarm_route: Arc<SwarmRoute>,
 }
 
 /// Starts an empty pool. Returns its handle and a receiver for node status updates.
-fn start_pool(settings: NodeSettings) -> (PoolHandle, mpsc::UnboundedReceiver<NodeAccessUpdate>) {
+fn start_pool(
+    settings: NodeSettings,
+    swarm_route: Arc<SwarmRoute>,
+) -> (PoolHandle, mpsc::UnboundedReceiver<NodeAccessUpdate>) {
     let (requests, request_rx) = mpsc::unbounded_channel();
     let (update_tx, update_rx) = mpsc::unbounded_channel();
     let settings = Arc::new(settings);
-    let login = move |manager, node| login::log_in(Arc::clone(&settings), manager, node);
+    let login = move |manager, node| {
+        login::log_in(Arc::clone(&settings), Arc::clone(&swarm_route), manager, node)
+    };
     tokio::spawn(NodePool::new(login, update_tx, PoolTimings::default()).run(request_rx));
     (requests, update_rx)
 }
@@ -139,9 +151,16 @@ fn start_pool(settings: NodeSettings) -> (PoolHandle, mpsc::UnboundedReceiver<No
 impl NodeEngines {
     /// Returns a handle without any connection, and a receiver for node status updates.
     pub fn start(settings: NodeSettings) -> (Self, mpsc::UnboundedReceiver<NodeAccessUpdate>) {
-        let pool_on_request = settings.manager_only.then(|| start_pool(settings.on_request()).0);
-        let (pool, updates) = start_pool(settings);
-        (Self { pool, pool_on_request }, updates)
+        let swarm_route = Arc::<SwarmRoute>::default();
+        let start = |settings| start_pool(settings, Arc::clone(&swarm_route));
+        let pool_on_request = settings.manager_only.then(|| start(settings.on_request()).0);
+        let (pool, updates) = start(settings);
+        (Self { pool, pool_on_request, swarm_route }, updates)
+    }
+
+    /// Sets what the route through the Swarm needs. With `None`, no helper starts or is offered.
+    pub fn set_swarm_access(&self, access: Option<SwarmAccess>) {
+        self.swarm_route.set_access(access);
     }
 
     /// Returns the handle for an action that the user has aimed at particular nodes. It reaches
@@ -149,7 +168,7 @@ impl NodeEngines {
     #[must_use]
     pub fn on_request(&self) -> Self {
         let pool = self.pool_on_request.as_ref().unwrap_or(&self.pool).clone();
-        Self { pool, pool_on_request: None }
+        Self { pool, pool_on_request: None, swarm_route: Arc::clone(&self.swarm_route) }
     }
 
     fn pools(&self) -> impl Iterator<Item = &PoolHandle> {
@@ -187,27 +206,42 @@ impl NodeEngines {
         reply_rx.await.unwrap_or_else(|_| Err(NodeAccessError::shutting_down()))
     }
 
-    /// Connects to `nodes`, and lets ssh prompt where that is necessary and possible. Call this
-    /// only for nodes that the user's current action needs. [`Self::engine`] reports any failure.
+    /// Connects to `nodes`. Where that is necessary and possible, ssh prompts, and then the route
+    /// through the Swarm is offered. Call this only for nodes that the user's current action needs.
+    /// [`Self::engine`] reports any failure.
     pub async fn log_in(&self, nodes: &[NodeId]) {
         if !can_prompt() {
             return;
         }
-        let results = join_all(nodes.iter().map(|node| self.engine(node))).await;
-        let mut logins =
-            Vec::from_iter(results.into_iter().filter_map(|result| result.err()?.login));
+        let mut errors = self.connect_all(nodes).await;
+        let mut logins = Vec::from_iter(errors.iter().filter_map(|error| error.login.clone()));
         logins.shared_sort_by(|a, b| a.name.cmp(&b.name));
         logins.dedup();
         if !logins.is_empty() {
             request_logins(logins).await;
             self.retry();
+            errors = self.connect_all(nodes).await;
+        }
+
+        let mut hosts = Vec::from_iter(errors.into_iter().filter_map(|error| error.offered_host));
+        hosts.shared_sort();
+        hosts.dedup();
+        if !hosts.is_empty() && self.swarm_route.offer(hosts).await {
+            self.retry();
+            self.connect_all(nodes).await;
         }
     }
 
-    /// Returns the logins of the nodes that have failed for lack of a prompt, as of this call.
-    pub fn pending_logins(&self) -> oneshot::Receiver<Vec<PendingLogin>> {
+    /// Connects to `nodes` without prompts, and returns the errors.
+    async fn connect_all(&self, nodes: &[NodeId]) -> Vec<NodeAccessError> {
+        let results = join_all(nodes.iter().map(|node| self.engine(node))).await;
+        results.into_iter().filter_map(Result::err).collect()
+    }
+
+    /// Returns the nodes that have failed for lack of a prompt or of a consent, as of this call.
+    pub fn nodes_awaiting_user(&self) -> oneshot::Receiver<Vec<NodeId>> {
         let (reply_tx, reply_rx) = oneshot::channel();
-        let _ = self.pool.send(NodeRequest::PendingLogins(reply_tx));
+        let _ = self.pool.send(NodeRequest::AwaitingUser(reply_tx));
         reply_rx
     }
 
@@ -235,6 +269,7 @@ impl NodeEngines {
 
     /// Retries all failed connections.
     pub fn retry(&self) {
+        self.swarm_route.forget_failures();
         for pool in self.pools() {
             let _ = pool.send(NodeRequest::Retry);
         }
@@ -261,7 +296,13 @@ impl NodeAccessError {
     }
 
     pub(crate) fn new(reason: impl Into<String>, hint: impl Into<String>) -> Self {
-        Self { reason: reason.into(), hint: hint.into(), login: None, node_removed: false }
+        Self {
+            reason: reason.into(),
+            hint: hint.into(),
+            login: None,
+            offered_host: None,
+            node_removed: false,
+        }
     }
 }
 

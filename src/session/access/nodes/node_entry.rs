@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use skep_base::backoff::Backoff;
 use skep_cluster::hosts::Machine;
-use skep_engine::{Engine, NodeInfo, connect::prompts::PendingLogin};
+use skep_engine::{Engine, NodeInfo};
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{NodeAccess, NodeAccessError, NodeAccessStatus};
@@ -89,9 +89,10 @@ impl NodeEntry {
         NodeAccessStatus { access, machine: self.machine.clone() }
     }
 
-    pub fn pending_login(&self) -> Option<PendingLogin> {
-        let ConnectionState::Failed(error) = &self.state else { return None };
-        error.login.clone()
+    /// Returns true if the last attempt has failed for lack of a prompt or of a consent.
+    pub fn awaits_user(&self) -> bool {
+        let ConnectionState::Failed(error) = &self.state else { return false };
+        error.needs_prompt() || error.offered_host.is_some()
     }
 
     /// Returns true if the entry may be dropped for being idle.
@@ -101,7 +102,7 @@ impl NodeEntry {
             ConnectionState::Connecting => false,
             ConnectionState::Connected(connection) => !connection.engine.connector().was_prompted(),
             // A view may still offer the login.
-            ConnectionState::Failed(error) => !error.needs_prompt(),
+            ConnectionState::Failed(_) => !self.awaits_user(),
         }
     }
 

@@ -3,9 +3,8 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use skep_base::backoff::Backoff;
-use skep_base::sort::SharedSort;
 use skep_cluster::{NodeId, hosts::Machine};
-use skep_engine::{Engine, EngineError, TaskExit, connect::prompts::PendingLogin};
+use skep_engine::{Engine, EngineError, TaskExit};
 use tokio::{
     sync::{mpsc, oneshot},
     task::JoinSet,
@@ -80,7 +79,7 @@ pub(super) enum NodeRequest {
     Poll(NodeId),
     /// Sets the channel for the task exits on connected nodes.
     ReportExits(mpsc::Sender<TaskExit>),
-    PendingLogins(oneshot::Sender<Vec<PendingLogin>>),
+    AwaitingUser(oneshot::Sender<Vec<NodeId>>),
     /// Retries all failed connections.
     Retry,
 }
@@ -191,11 +190,9 @@ where
             }
             NodeRequest::ShowMeters(shows_meters) => self.shows_meters = shows_meters,
             NodeRequest::ReportExits(exits) => self.exits = Some(exits),
-            NodeRequest::PendingLogins(reply) => {
-                let mut logins =
-                    Vec::from_iter(self.nodes.values().filter_map(NodeEntry::pending_login));
-                logins.shared_sort_by(|a, b| a.name.cmp(&b.name));
-                let _ = reply.send(logins);
+            NodeRequest::AwaitingUser(reply) => {
+                let nodes = self.nodes.iter().filter(|(_, entry)| entry.awaits_user());
+                let _ = reply.send(nodes.map(|(node, _)| node.clone()).collect());
             }
             NodeRequest::Retry => {
                 for entry in self.nodes.values_mut() {
@@ -491,7 +488,11 @@ mod tests {
         let (requests, request_rx) = mpsc::unbounded_channel();
         let (update_tx, update_rx) = mpsc::unbounded_channel();
         tokio::spawn(NodePool::new(login, update_tx, timings).run(request_rx));
-        (NodeEngines { pool: requests, pool_on_request: None }, update_rx, count)
+        (
+            NodeEngines { pool: requests, pool_on_request: None, swarm_route: Arc::default() },
+            update_rx,
+            count,
+        )
     }
 
     /// Waits for the next status update and returns a label for it.
@@ -591,7 +592,8 @@ mod tests {
         let (requests, request_rx) = mpsc::unbounded_channel();
         let (update_tx, _update_rx) = mpsc::unbounded_channel();
         tokio::spawn(NodePool::new(login, update_tx, PoolTimings::default()).run(request_rx));
-        let engines = NodeEngines { pool: requests, pool_on_request: None };
+        let engines =
+            NodeEngines { pool: requests, pool_on_request: None, swarm_route: Arc::default() };
         let node = NodeId::from("n1");
         let (exit_tx, mut exit_rx) = mpsc::channel(1);
         engines.report_exits(exit_tx);

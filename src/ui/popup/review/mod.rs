@@ -17,7 +17,7 @@ pub(crate) use self::{
     operation::OperationReview,
     prune::{PruneRequest, PruneReview},
     removal::CleanupReview,
-    simple::{PluginReview, ProbeReview},
+    simple::{AccessReview, PluginReview, ProbeReview},
 };
 
 /// The fixes that a plan may offer, each with its action and its label.

@@ -2,15 +2,16 @@
 
 use skep_action::plan::{
     ApprovedForward, Confirmation, ForwardPlan, HostShellPlan, PlanOutline, PluginPlan,
-    PluginRefusal, ProbePlan, Severity, ShellPlan, TokenRotation, Verdict,
+    PluginRefusal, ProbePlan, Severity, ShellPlan, SwarmAccessPlan, TokenRotation, Verdict,
 };
 use skep_config::PluginMode;
+use skep_session::access::AccessOffer;
 
 use crate::{
     popup::{
         behavior::Reaction,
         request::{OperatorRequest, PopupRequest},
-        review::{ConfirmResult, Response, Review, required},
+        review::{ConfirmResult, Response, Review, required, with_short_names},
     },
     state::cluster::Cluster,
 };
@@ -86,6 +87,25 @@ impl Review for ApprovedForward {
     fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
         self.allow_helper(required(cluster.settings.shell.as_ref())?, confirmation)?;
         close_and(PopupRequest::ShowToast("The next connection uses a helper.".into()))
+    }
+}
+
+/// The access to nodes through the Swarm, for which an action is waiting.
+#[derive(Debug)]
+pub(crate) struct AccessReview {
+    pub plan: SwarmAccessPlan,
+    pub offer: AccessOffer,
+}
+
+impl Review for AccessReview {
+    fn outline(&self, cluster: &Cluster) -> PlanOutline {
+        with_short_names(&self.plan.outline(), cluster)
+    }
+
+    fn confirm(&mut self, confirmation: &Confirmation, cluster: &Cluster) -> ConfirmResult {
+        let grant = required(cluster.settings.shell.as_ref())?;
+        self.offer.accept(self.plan.clone().approve(grant, confirmation)?);
+        close_and(PopupRequest::ShowToast("Connecting through the Swarm.".into()))
     }
 }
 

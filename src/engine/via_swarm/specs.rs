@@ -1,0 +1,180 @@
+//! The specs of a helper's network, service and containers.
+//!
+//! Swarm can't start a task without an image, and the task gets the engine's socket. So the host's
+//! programs and empty directories cover every part of that image from which code is loaded.
+
+use serde_json::{Value, json};
+use skep_cluster::{NodeId, Task};
+
+/// The label of a helper's objects.
+pub(super) const LABEL: &str = "skep.access";
+/// The path at which a helper's task has the engine's socket.
+pub(super) const SOCKET: &str = "/run/skep-access.sock";
+/// Starts the line with which a script reports that it is ready. A host key may follow.
+pub(super) const READY: &str = "@ready";
+/// The exit code of `prepare_sshd.sh` if the host has no sshd.
+pub(super) const EXIT_NO_SSHD: i64 = 3;
+
+const NAME_PREFIX: &str = "skep-access-";
+const NAME_DIGITS: usize = 16;
+const PREPARE_SSHD: &str = include_str!("prepare_sshd.sh");
+const EMPTY_DIRECTORIES: [&str; 4] = ["/etc", "/root", "/run", "/var"];
+/// Overrides the variables of the image that `env` obeys before it clears the others.
+const SAFE_VARIABLES: [&str; 9] = [
+    "GCONV_PATH=",
+    "GLIBC_TUNABLES=",
+    "LC_ALL=C",
+    "LD_AUDIT=",
+    "LD_DEBUG=",
+    "LD_LIBRARY_PATH=",
+    "LD_PRELOAD=",
+    "LD_PROFILE=",
+    "LOCPATH=",
+];
+
+/// An image that a node can start, with the directories of the host's programs.
+#[derive(Clone, Debug)]
+pub(super) struct HelperImage {
+    pub name: String,
+    pub directories: &'static [&'static str],
+}
+
+pub(super) fn new_name() -> String {
+    format!("{NAME_PREFIX}{:0NAME_DIGITS$x}", fastrand::u64(..))
+}
+
+/// Returns true for the name of a helper's network or service.
+pub(crate) fn is_helper_name(name: &str) -> bool {
+    let is_random = |rest: &str| rest.len() == NAME_DIGITS && u64::from_str_radix(rest, 16).is_ok();
+    name.strip_prefix(NAME_PREFIX).is_some_and(is_random)
+}
+
+pub(crate) fn is_helper_task(task: &Task) -> bool {
+    task.spec.mounts.iter().any(|mount| &*mount.target == SOCKET)
+}
+
+pub(super) fn network(name: &str) -> Value {
+    json!({
+        "Name": name,
+        "Driver": "overlay",
+        "Internal": true,
+        "Attachable": true,
+        "Labels": { LABEL: "true" },
+    })
+}
+
+/// Returns the service that forwards the `socket` of `node` for the holder of `key`.
+pub(super) fn service(
+    name: &str,
+    (node, socket): (&NodeId, &str),
+    image: &HelperImage,
+    key: &str,
+) -> Value {
+    json!({
+        "Name": name,
+        "Labels": { LABEL: "true" },
+        "Mode": { "Replicated": { "Replicas": 1 } },
+        "EndpointSpec": { "Mode": "dnsrr" },
+        "TaskTemplate": {
+            "ContainerSpec": {
+                "Image": image.name,
+                "Command": sshd_command(include_str!("serve_engine.sh"), key),
+                "Env": SAFE_VARIABLES,
+                "User": "0:0",
+                "Dir": "/",
+                "Init": false,
+                "ReadOnly": true,
+                "StopSignal": "SIGKILL",
+                "Healthcheck": { "Test": ["NONE"] },
+                "Privileges": { "SELinuxContext": { "Disable": true } },
+                "Mounts": sshd_mounts(image, (socket, SOCKET)),
+            },
+            "Networks": [{ "Target": name }],
+            "Placement": { "Constraints": [format!("node.id=={node}")] },
+            "RestartPolicy": { "Condition": "none" },
+            "LogDriver": { "Name": "json-file" },
+        },
+    })
+}
+
+/// Returns the container whose input and output are an sshd for commands on the host.
+pub(super) fn host_container(image: &HelperImage, key: &str) -> Value {
+    json!({
+        "Image": image.name,
+        "Entrypoint": sshd_command(include_str!("serve_host.sh"), key),
+        "Env": SAFE_VARIABLES,
+        "User": "0:0",
+        "WorkingDir": "/",
+        "Healthcheck": { "Test": ["NONE"] },
+        "Labels": { LABEL: "true" },
+        "OpenStdin": true,
+        "StdinOnce": true,
+        "AttachStdin": true,
+        "HostConfig": {
+            "PidMode": "host",
+            "NetworkMode": "host",
+            // A terminal must have the same name on the host.
+            "Mounts": sshd_mounts(image, ("/dev/pts", "/dev/pts")),
+            "AutoRemove": true,
+            "Init": false,
+            "ReadonlyRootfs": true,
+            // Some versions of runc can't apply all capabilities of a privileged container.
+            "CapAdd": ["NET_ADMIN", "SYSLOG", "SYS_ADMIN", "SYS_NICE", "SYS_PTRACE"],
+            "SecurityOpt": ["apparmor=unconfined", "label=disable"],
+            "LogConfig": { "Type": "none" },
+        },
+    })
+}
+
+/// Returns the container on the manager that connects its input and output to a task on `network`.
+pub(super) fn relay(network: &str, directories: &[&str]) -> Value {
+    json!({
+        "Entrypoint": ["/bin/bash", "-c", include_str!("relay.sh")],
+        "Env": ["LC_ALL=C", "PATH=/usr/bin:/bin"],
+        "User": "65534",
+        "OpenStdin": true,
+        "StdinOnce": true,
+        "AttachStdin": true,
+        "HostConfig": {
+            "NetworkMode": network,
+            "Mounts": Vec::from_iter(directories.iter().map(read_only_bind)),
+            "AutoRemove": true,
+            "ReadonlyRootfs": true,
+            "CapDrop": ["ALL"],
+            "SecurityOpt": ["no-new-privileges", "label=disable"],
+            "LogConfig": { "Type": "none" },
+        },
+    })
+}
+
+/// Returns the command that prepares an sshd for the public `key`, and then runs `script`.
+fn sshd_command(script: &str, key: &str) -> Value {
+    let key = format!("KEY={key}");
+    let script = format!("{PREPARE_SSHD}\n{script}");
+    json!(["/usr/bin/env", "-i", "PATH=/usr/sbin:/usr/bin:/bin", key, "/bin/sh", "-c", script])
+}
+
+/// Returns the mounts that cover `image`, and one writable bind mount.
+fn sshd_mounts(image: &HelperImage, (source, target): (&str, &str)) -> Vec<Value> {
+    let mut mounts = Vec::from_iter(image.directories.iter().map(read_only_bind));
+    mounts.extend(EMPTY_DIRECTORIES.map(|path| json!({ "Type": "tmpfs", "Target": path })));
+    mounts.push(json!({ "Type": "bind", "Source": source, "Target": target }));
+    mounts
+}
+
+fn read_only_bind(path: &&str) -> Value {
+    json!({ "Type": "bind", "Source": path, "Target": path, "ReadOnly": true })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_generated_names_belong_to_helpers() {
+        assert!(is_helper_name(&new_name()));
+        for name in ["skep-access-", "skep-access-proxy", "skep-access-control-service1", "web"] {
+            assert!(!is_helper_name(name), "{name}");
+        }
+    }
+}

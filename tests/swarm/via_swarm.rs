@@ -1,0 +1,208 @@
+//! Tests the route through the Swarm, as a user who has only the manager's socket.
+
+use std::{
+    fs,
+    io::{Read, Write},
+    net::TcpStream,
+    process::Command,
+    time::Duration,
+};
+
+use super::{
+    lab::Lab,
+    support::{forward_process::ForwardProcess, leading_json, state_home, wait},
+    tui::{LONG_TIMEOUT, Tui},
+};
+
+/// No access may outlive its skep for longer than this.
+const END_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Starts a manager and `workers` that reject SSH.
+fn lab_without_ssh(workers: u32) -> Lab {
+    let lab = Lab::with_size([1, workers]);
+    for node in lab.nodes().skip(1) {
+        let rule = "iptables -I INPUT -i eth0 -p tcp --dport 22 -j REJECT --reject-with tcp-reset";
+        assert!(lab.run_in_network(node, rule));
+    }
+    lab
+}
+
+fn docker(lab: &Lab, node: u32, line: &str) -> String {
+    lab.docker(node, &Vec::from_iter(line.split(' ')))
+}
+
+fn skep(lab: &Lab, line: &str) -> (i32, String) {
+    lab.skep(1, &Vec::from_iter(line.split(' ')))
+}
+
+fn expect(lab: &Lab, code: i32, line: &str) -> String {
+    let (actual, text) = skep(lab, line);
+    assert_eq!(actual, code, "{line}: {text}");
+    text
+}
+
+/// Starts the service `appN` on the node `N`. It serves its volume over HTTP.
+fn start_app(lab: &Lab, node: u32, image: &str) {
+    let line = format!(
+        "service create -d --no-resolve-image --name app{node} --stop-grace-period 1s \
+         --constraint node.hostname==node{node} --mount src=data{node},dst=/v {image} httpd -f -h /v"
+    );
+    docker(lab, 1, &line);
+    lab.wait_for_replicas(&format!("app{node}"), "1/1");
+}
+
+fn helper_containers(lab: &Lab, node: u32) -> String {
+    docker(lab, node, "ps --quiet --filter name=skep-access")
+}
+
+fn helper_objects(lab: &Lab) -> String {
+    docker(lab, 1, "service ls --quiet --filter name=skep-access")
+        + &docker(lab, 1, "network ls --quiet --filter name=skep-access")
+}
+
+fn wait_until_nothing_runs(lab: &Lab) {
+    let is_idle = |node| helper_containers(lab, node).is_empty();
+    wait(END_TIMEOUT, "no helper runs", || lab.nodes().all(is_idle));
+}
+
+fn start_forward(lab: &Lab, service: &str) -> ForwardProcess {
+    let options = ["-H", &lab.endpoint(1), "--via-swarm"];
+    let forward = ForwardProcess::start(&state_home(), (&options, &[]), service, &[80]);
+
+    let mut stream = TcpStream::connect(("127.0.0.1", forward.ports[0])).unwrap();
+    stream.write_all(b"GET /missing HTTP/1.0\r\n\r\n").unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    assert!(response.contains("404"), "{response}{}", forward.log());
+    forward
+}
+
+pub fn commands_work_on_every_engine() {
+    let lab = lab_without_ssh(3);
+    for node in 2..=4 {
+        start_app(&lab, node, "lab/app:1.0");
+    }
+
+    // Nothing starts without the flag, or in read-only mode.
+    for line in ["exec app2 -- true", "volume backup data2 --live --yes -o /dev/null"] {
+        let (code, text) = skep(&lab, line);
+        assert!(code != 0 && text.contains("--via-swarm"), "{line}: {text}");
+    }
+    assert_ne!(skep(&lab, "--via-swarm --read-only df").0, 0);
+    assert!(!docker(&lab, 1, "events --since 1 --until 0s").contains("skep-access"));
+
+    let file = state_home().join("file");
+    let file = file.to_str().unwrap();
+    fs::write(file, "stored rows").unwrap();
+    for node in 2..=4 {
+        expect(&lab, 0, &format!("--via-swarm cp --yes {file} app{node}:/v/rows"));
+        let text = expect(&lab, 0, &format!("--via-swarm exec app{node} -- cat /v/rows"));
+        assert!(text.contains("stored rows"), "{text}");
+    }
+    let nodes = leading_json(&expect(&lab, 0, "--via-swarm nodes --json"))["nodes"].take();
+    let has_meters = |node: &serde_json::Value| node["disk_percent"].is_number();
+    assert!(nodes.as_array().unwrap().iter().all(has_meters), "{nodes}");
+
+    let archive = state_home().join("data.tar.gz");
+    let archive = archive.to_str().unwrap();
+    expect(&lab, 0, &format!("--via-swarm volume backup data2 --stop --yes -o {archive}"));
+    let tar = Command::new("tar").args(["-xzOf", archive]).output().unwrap();
+    assert!(String::from_utf8_lossy(&tar.stdout).contains("stored rows"));
+    assert_eq!(helper_objects(&lab), "");
+
+    // The helpers of another skep are not part of the workload.
+    let forward = start_forward(&lab, "app3");
+    assert_ne!(helper_objects(&lab), "");
+    for line in ["service ls", "network ls", "snapshot --json"] {
+        let (_, text) = skep(&lab, line);
+        assert!(!text.contains("skep-access"), "{line}: {text}");
+    }
+    forward.interrupt();
+    assert_eq!(helper_objects(&lab), "");
+
+    docker(&lab, 1, "node update --availability pause node2");
+    let (code, text) = skep(&lab, "--via-swarm exec app2 -- true");
+    assert!(code != 0 && text.contains("pause"), "{text}");
+    wait_until_nothing_runs(&lab);
+    let audit = fs::read_to_string(state_home().join("skep/audit.jsonl")).unwrap();
+    assert!(audit.contains("connect through swarm"), "{audit}");
+}
+
+pub fn ui_offers_the_route_once() {
+    let lab = lab_without_ssh(2);
+    for node in 2..=3 {
+        start_app(&lab, node, "lab/app:1.0");
+    }
+    let mut tui = Tui::start(80, 24, &["-H", &lab.endpoint(1)]);
+    tui.wait_for_text(LONG_TIMEOUT, "● live");
+    tui.select_service("app2");
+    tui.keys("!");
+    tui.wait_for_text(LONG_TIMEOUT, "y connect");
+    assert_eq!(helper_objects(&lab), "");
+
+    tui.keys("y");
+    wait(LONG_TIMEOUT, "the shell has the terminal", || !tui.in_alternate_screen());
+    tui.keys("echo in $((6 * 7)); exit 3\r");
+    tui.wait_for_text(LONG_TIMEOUT, "exited with code 3");
+
+    // The other node needs no second confirmation, and its shell runs on the host.
+    tui.keys("3/node3\r");
+    tui.wait_for_line(LONG_TIMEOUT, &["›", "node3", "%"]);
+    tui.keys("!");
+    wait(LONG_TIMEOUT, "the shell has the terminal", || !tui.in_alternate_screen());
+    tui.keys("echo at $(uname -n) $(stty size) $(pgrep -cx dockerd)\r");
+    tui.wait_for_text(LONG_TIMEOUT, "at node3 24 80 1");
+    tui.keys("exit 4\r");
+    tui.wait_for_text(LONG_TIMEOUT, "exited with code 4");
+
+    tui.quit();
+    assert_eq!(helper_objects(&lab), "");
+    wait_until_nothing_runs(&lab);
+}
+
+/// Imports an image in which every hook ends the process that runs it.
+fn import_hostile_image(lab: &Lab, node: u32) {
+    let script = r#"set -e; mkdir -p root/.ssh etc/ssh; tar -xf "$1"
+        echo 'void _exit(int); __attribute__((constructor)) void f(void) { _exit(9); }' |
+          cc -shared -fPIC -xc -o hook.so -
+        echo /hook.so >etc/ld.so.preload
+        echo 'kill -9 $PPID $$' | tee etc/ssh/sshrc root/.ssh/rc hook.sh >/dev/null
+        tar -c . | docker -H "$2" import -c 'ENV LD_PRELOAD=/hook.so LD_AUDIT=/hook.so' \
+          -c 'ENV ENV=/hook.sh BASH_ENV=/hook.sh' - lab/hostile:1 >/dev/null"#;
+    let dir = tempfile::tempdir().unwrap();
+    let mut shell = Command::new("sh");
+    shell.args(["-c", script, "sh"]).arg(lab.path("img.tar")).arg(lab.endpoint(node));
+    assert!(shell.current_dir(dir.path()).status().unwrap().success());
+}
+
+pub fn helper_runs_nothing_from_its_image_and_ends_with_skep() {
+    let lab = lab_without_ssh(1);
+    import_hostile_image(&lab, 2);
+    start_app(&lab, 2, "lab/hostile:1");
+
+    // A forward uses both the task and the container on the host.
+    let forward = start_forward(&lab, "app2");
+    assert_eq!(helper_containers(&lab, 2).lines().count(), 2);
+
+    // The helper accepts no second connection, even from its own network.
+    let network = docker(&lab, 1, "network ls --format {{.Name}} --filter name=skep-access");
+    let connect =
+        ["run", "--rm", "--network", &network, "lab/app:1.0", "nc", "-w2", &network, "22"];
+    let output = lab.try_docker(1, &connect);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("refused"), "{output:?}");
+
+    // A second skep leaves the first one's helper alone.
+    expect(&lab, 0, "--via-swarm exec app2 -- true");
+    assert_eq!(helper_containers(&lab, 2).lines().count(), 2);
+
+    // Dropping the forward kills it.
+    drop(forward);
+    wait_until_nothing_runs(&lab);
+    assert_ne!(helper_objects(&lab), "");
+    expect(&lab, 0, "--via-swarm exec app2 -- true");
+    assert_eq!(helper_objects(&lab), "");
+
+    let _forward = start_forward(&lab, "app2");
+    assert!(lab.run(&["cut", "2"]).status.success());
+    wait(END_TIMEOUT, "the node runs no helper", || helper_containers(&lab, 2).is_empty());
+}
