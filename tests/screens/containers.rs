@@ -212,6 +212,7 @@ fn unreachable_node_shows_the_reason_and_a_hint() {
     driver.send(Event::Node(node.clone(), Box::new(status)));
     assert!(driver.screen(80, 24).contains("connecting to the node"));
     let unreachable = |reason: &str| NodeAccessError {
+        offered_host: None,
         reason: reason.into(),
         hint: "say how to log in".into(),
         login: None,

@@ -120,9 +120,13 @@ pub fn commands_work_on_every_engine() {
     forward.interrupt();
     assert_eq!(helper_objects(&lab), "");
 
-    docker(&lab, 1, "node update --availability pause node2");
-    let (code, text) = skep(&lab, "--via-swarm exec app2 -- true");
-    assert!(code != 0 && text.contains("pause"), "{text}");
+    assert_eq!(docker(&lab, 1, "images --quiet --filter dangling=true"), "");
+
+    for (node, availability) in [("node1", "drain"), ("node2", "pause")] {
+        docker(&lab, 1, &format!("node update --availability {availability} {node}"));
+        let (code, text) = skep(&lab, "--via-swarm exec app2 -- true");
+        assert!(code != 0 && text.contains(availability), "{text}");
+    }
     wait_until_nothing_runs(&lab);
     let audit = fs::read_to_string(state_home().join("skep/audit.jsonl")).unwrap();
     assert!(audit.contains("connect through swarm"), "{audit}");

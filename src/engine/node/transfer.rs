@@ -232,12 +232,24 @@ impl Engine {
             if !matches!(created, Err(EngineError::NotFound { .. })) {
                 break;
             }
-            let import = format!("/images/create?fromSrc=-&repo={HELPER_IMAGE}");
-            let archive = Bytes::from_static(&EMPTY_ARCHIVE);
-            check_progress(&self.post(&import, archive, REQUEST_TIMEOUT).await?)?;
+            self.import_helper_image().await?;
             created = create().await;
         }
         created.map(drop)
+    }
+
+    /// Imports the helper image, unless another task has just done so.
+    async fn import_helper_image(&self) -> Result<()> {
+        // Each of several concurrent imports would leave an image without a name.
+        static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+        let _turn = TURN.lock().await;
+        if self.image_build(HELPER_IMAGE).await?.is_some() {
+            return Ok(());
+        }
+
+        let import = format!("/images/create?fromSrc=-&repo={HELPER_IMAGE}");
+        let archive = Bytes::from_static(&EMPTY_ARCHIVE);
+        check_progress(&self.post(&import, archive, REQUEST_TIMEOUT).await?)
     }
 
     /// Removes the image of the helper containers.

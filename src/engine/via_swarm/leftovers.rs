@@ -18,6 +18,8 @@ const DETACH_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// A helper that is this old and has no running task is no longer starting.
 const MAX_START_TIME: Duration = Duration::from_secs(10 * 60);
+/// A network that is this old and has no service will get none.
+const MAX_CREATE_TIME: Duration = Duration::from_secs(60);
 
 impl NodeHelper {
     /// Returns the names of the helpers that have ended, but whose objects still exist.
@@ -37,12 +39,13 @@ impl NodeHelper {
 
     async fn has_ended(&self, network: &Value, now: Timestamp) -> Result<bool> {
         let name = network["Name"].as_str().unwrap_or_default();
+        let created = network["Created"].as_str().and_then(Timestamp::parse);
+        let age = created.map(|created| created.age(now)).unwrap_or_default();
         let tasks = match self.swarm.helper_tasks(name).await {
-            Err(EngineError::NotFound { .. }) => Vec::new(),
+            Err(EngineError::NotFound { .. }) => return Ok(age > MAX_CREATE_TIME),
             tasks => tasks?,
         };
-        let created = network["Created"].as_str().and_then(Timestamp::parse);
-        let is_old = created.is_some_and(|created| created.age(now) > MAX_START_TIME);
+        let is_old = age > MAX_START_TIME;
 
         // After a task that never ran, its skep may be about to try another image.
         Ok(match tasks.first() {

@@ -40,6 +40,8 @@ pub enum HelperError {
     NodeDown,
     #[error("the node's availability is {}, so it starts no task", .0.as_str())]
     NodeInactive(Availability),
+    #[error("the manager's availability is {}, so it can't join an overlay network", .0.as_str())]
+    ManagerInactive(Availability),
     #[error("no service has an image that the node could start")]
     NoImage,
     #[error("the node's host has no sshd")]
@@ -83,9 +85,9 @@ impl NodeHelper {
     /// Prepares a helper without creating anything.
     ///
     /// # Errors
-    /// Fails if `node` can't start a task.
+    /// Fails unless `node` and the manager's own node can start a task.
     pub fn new(
-        manager: &Engine,
+        (manager, manager_node): (&Engine, &Node),
         (write, shell): (&WriteGrant, &ShellGrant),
         node: Node,
         socket: Option<&str>,
@@ -95,6 +97,9 @@ impl NodeHelper {
         }
         if node.availability != Availability::Active {
             return Err(HelperError::NodeInactive(node.availability));
+        }
+        if manager_node.availability != Availability::Active {
+            return Err(HelperError::ManagerInactive(manager_node.availability.clone()));
         }
 
         let manager = manager.without_overall_timeout();

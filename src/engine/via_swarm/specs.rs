@@ -3,6 +3,14 @@
 //! Swarm can't start a task without an image, and the task gets the engine's socket. So the host's
 //! programs and empty directories cover every part of that image from which code is loaded.
 
+use std::{
+    net::Ipv4Addr,
+    sync::{
+        LazyLock,
+        atomic::{AtomicU32, Ordering},
+    },
+};
+
 use serde_json::{Value, json};
 use skep_cluster::{NodeId, Task};
 
@@ -59,8 +67,22 @@ pub(super) fn network(name: &str) -> Value {
         "Driver": "overlay",
         "Internal": true,
         "Attachable": true,
+        "IPAM": { "Config": [{ "Subnet": next_subnet() }] },
         "Labels": { LABEL: "true" },
     })
+}
+
+/// Returns a small subnet of 198.18.0.0/15, which is reserved for tests.
+///
+/// Swarm would assign a removed helper's subnet to the next network at once, although the node may
+/// still have the old one. It would then reject that network's tasks.
+fn next_subnet() -> String {
+    const RANGE_START: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 0);
+    const SUBNET_COUNT: u32 = 8_192;
+    static NEXT: LazyLock<AtomicU32> = LazyLock::new(|| fastrand::u32(..SUBNET_COUNT).into());
+
+    let index = NEXT.fetch_add(1, Ordering::Relaxed) % SUBNET_COUNT;
+    format!("{}/28", Ipv4Addr::from_bits(RANGE_START.to_bits() + index * 16))
 }
 
 /// Returns the service that forwards the `socket` of `node` for the holder of `key`.

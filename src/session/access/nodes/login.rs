@@ -70,7 +70,8 @@ pub(super) async fn log_in(
     let direct = async { log_in_directly(&settings, &route?, &manager, &details).await };
     match direct.await {
         Err(error) if details.is_up() && !details.is_embedded() => {
-            Box::pin(log_in_via_swarm(&settings, &swarm_route, &manager, &details, error)).await
+            let manager = (&manager, &manager_node);
+            Box::pin(log_in_via_swarm(&settings, &swarm_route, manager, &details, error)).await
         }
         result => result,
     }
@@ -98,7 +99,7 @@ async fn log_in_directly(
 async fn log_in_via_swarm(
     settings: &NodeSettings,
     swarm_route: &SwarmRoute,
-    manager: &Engine,
+    manager: (&Engine, &NodeId),
     node: &Node,
     mut error: NodeAccessError,
 ) -> Result<NodeConnection, NodeAccessError> {

@@ -139,7 +139,7 @@ impl SwarmRoute {
     pub async fn connect(
         &self,
         access: SwarmAccess,
-        manager: &Engine,
+        (manager, manager_node): (&Engine, &NodeId),
         (node, socket): (&Node, Option<&str>),
     ) -> Result<Connector, String> {
         if let Some((at, reason)) = lock(&self.failures).get(&node.id)
@@ -148,7 +148,9 @@ impl SwarmRoute {
             return Err(reason.clone());
         }
         let (write, shell) = &access.grants;
-        let helper = NodeHelper::new(manager, (write, shell), node.clone(), socket);
+        let manager_node = manager.node(manager_node).await.map_err(|error| error.to_string())?;
+        let helper =
+            NodeHelper::new((manager, &manager_node), (write, shell), node.clone(), socket);
         let helper = helper.map_err(|error| error.to_string())?;
         let permit = HELPER_PERMITS.try_acquire();
         let permit = permit.map_err(|_| format!("skep runs at most {MAX_HELPERS} helpers"))?;

@@ -269,7 +269,7 @@ impl Explanation {
         }
         coverage.gaps.iter().for_each(|gap| page.add(LineStyle::Footnote, "Not examined: ", gap));
         if coverage.has_unreadable_nodes {
-            page.add_footnote("To set up access to the nodes, see skep help nodes.");
+            page.add_footnote("To reach the nodes, pass --via-swarm or see skep help nodes.");
         }
     }
 
