@@ -109,6 +109,14 @@ pub(in crate::plan) fn checked_spec(
     Ok((change, after, adjustments))
 }
 
+fn undone_rotation_warning(rotation: &UndoneRotation) -> Warning {
+    let text = format!(
+        "Undoes the rotation of secret {}. If its content has leaked, rotate it again afterward.",
+        rotation.earlier.name
+    );
+    Warning::caution(WarningId::UndoesRotation, text).lasting()
+}
+
 impl Plan {
     /// Plans `change` for each of `documents`, which must be freshly read from `cluster`.
     pub fn new(cluster: ClusterNo, documents: &[Document], change: &Change, store: &Store) -> Self {
@@ -170,7 +178,7 @@ impl Plan {
                 Vec::new()
             };
             let warnings = (prediction.warnings.into_iter())
-                .chain(rotations.iter().map(UndoneRotation::rollback_warning))
+                .chain(rotations.iter().map(undone_rotation_warning))
                 .chain(adjustments.iter().map(Warning::from))
                 .chain(volumes.iter().map(Warning::from));
             for warning in warnings {

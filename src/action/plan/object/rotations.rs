@@ -7,10 +7,7 @@ use skep_cluster::{
     spec::items,
 };
 
-use crate::{
-    plan::risk::{Warning, WarningId},
-    spec::StackObject,
-};
+use crate::spec::StackObject;
 
 /// The ID and the name of a secret or config, as a service spec refers to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,15 +28,6 @@ impl UndoneRotation {
     pub fn keep_secret_in(&self, spec: &mut Value) {
         let current = (self.current.id.as_str(), self.current.name.as_str());
         replace_references_in(spec, StackObject::Secret, &self.earlier.id, current);
-    }
-
-    /// Returns the warning for the rollback of a service.
-    pub fn rollback_warning(&self) -> Warning {
-        let text = format!(
-            "Undoes the rotation of secret {}. If its content has leaked, rotate it again afterward.",
-            self.earlier.name
-        );
-        Warning::caution(WarningId::UndoesRotation, text).lasting()
     }
 }
 
