@@ -104,8 +104,10 @@ async fn log_in_via_swarm(
     mut error: NodeAccessError,
 ) -> Result<NodeConnection, NodeAccessError> {
     if let Some(access) = swarm_route.agreed_access() {
-        let socket = settings.config.for_node(&node.hostname, node.id.as_str()).socket;
-        let socket = socket.filter(|path| !path.contains('{'));
+        let socket = match route_to(settings, node, manager.0).map(|route| route.endpoint) {
+            Ok(Endpoint::Ssh(target)) => target.socket,
+            _ => None,
+        };
         let connector = swarm_route.connect(access, manager, (node, socket.as_deref())).await;
         let connector = connector.map_err(|reason| {
             let reason = format!("no access through the Swarm: {reason}");
