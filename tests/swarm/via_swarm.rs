@@ -68,6 +68,11 @@ fn helper_objects(lab: &Lab) -> String {
         + &docker(lab, 1, "network ls --quiet --filter name=skep-access")
 }
 
+/// An engine drops its own copy of a network a moment after the Swarm has removed that.
+fn wait_until_removed(lab: &Lab) {
+    wait(END_TIMEOUT, "the helpers are removed", || helper_objects(lab).is_empty());
+}
+
 fn wait_until_nothing_runs(lab: &Lab) {
     let is_idle = |node| helper_containers(lab, node).is_empty();
     wait(END_TIMEOUT, "no helper runs", || lab.nodes().all(is_idle));
@@ -116,7 +121,7 @@ pub fn commands_work_on_every_engine() {
     expect(&lab, 0, &format!("--via-swarm volume backup data2 --stop --yes -o {archive}"));
     let tar = Command::new("tar").args(["-xzOf", archive]).output().unwrap();
     assert!(String::from_utf8_lossy(&tar.stdout).contains("stored rows"));
-    assert_eq!(helper_objects(&lab), "");
+    wait_until_removed(&lab);
 
     // The helpers of another skep are not part of the workload.
     let forward = start_forward(&lab, "app3");
@@ -126,7 +131,7 @@ pub fn commands_work_on_every_engine() {
         assert!(!text.contains("skep-access"), "{line}: {text}");
     }
     forward.interrupt();
-    assert_eq!(helper_objects(&lab), "");
+    wait_until_removed(&lab);
 
     assert_eq!(docker(&lab, 1, "images --quiet --filter dangling=true"), "");
 
@@ -168,7 +173,7 @@ pub fn ui_offers_the_route_once() {
     tui.wait_for_text(LONG_TIMEOUT, "exited with code 4");
 
     tui.quit();
-    assert_eq!(helper_objects(&lab), "");
+    wait_until_removed(&lab);
     wait_until_nothing_runs(&lab);
 }
 
@@ -212,7 +217,7 @@ pub fn helper_runs_nothing_from_its_image_and_ends_with_skep() {
     wait_until_nothing_runs(&lab);
     assert_ne!(helper_objects(&lab), "");
     expect(&lab, 0, "--via-swarm exec app2 -- true");
-    assert_eq!(helper_objects(&lab), "");
+    wait_until_removed(&lab);
 
     let _forward = start_forward(&lab, "app2");
     assert!(lab.run(&["cut", "2"]).status.success());

@@ -19,7 +19,7 @@ PermitUserRC no
 StrictModes no
 PidFile none
 MaxSessions 100
-ClientAliveInterval 5
+ClientAliveInterval 3
 ClientAliveCountMax 3
 END
 echo "@ready $(cat /run/host_key.pub)" >&2
