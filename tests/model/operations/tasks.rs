@@ -59,6 +59,27 @@ fn task_restart_explains_a_policy_that_would_not_replace_the_task() {
     assert_eq!(restart(&web(RestartCondition::Any, 0)).unwrap().confirm, ConfirmMode::Yes);
 }
 
+#[test]
+fn restart_is_planned_again_once_the_other_tasks_are_stopping() {
+    let mut swarm = web(RestartCondition::Any, 0).task(2, TaskState::Running, "", 60);
+    let shown = restart(&swarm).unwrap();
+    assert!(!shown.is_outdated_by(&restart(&swarm).unwrap(), &swarm.store()));
+
+    swarm.tasks[1].desired = TaskState::Shutdown;
+    assert!(shown.is_outdated_by(&restart(&swarm).unwrap(), &swarm.store()));
+}
+
+#[test]
+fn copy_is_planned_again_if_its_container_has_been_replaced() {
+    let request = TaskRequest::Copy { source: "file".into(), destination: "web.1:/file".into() };
+    let mut swarm = web(RestartCondition::Any, 0);
+    let shown = plan(&swarm, &request).unwrap();
+    assert!(!shown.is_outdated_by(&plan(&swarm, &request).unwrap(), &swarm.store()));
+
+    swarm.tasks[0].container = Some("another".into());
+    assert!(shown.is_outdated_by(&plan(&swarm, &request).unwrap(), &swarm.store()));
+}
+
 fn run(command: &[&str], no_entrypoint: bool) -> TaskRequest {
     let command = command.iter().map(|word| (*word).to_owned()).collect();
     TaskRequest::Run { service: "web".into(), command, no_entrypoint }

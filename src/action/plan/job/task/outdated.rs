@@ -12,7 +12,7 @@ use crate::plan::{
 
 impl TaskPlan {
     /// Returns true if a confirmation of this plan does not cover `later`, because that stops other
-    /// or changed services, works on other nodes or has a new risk.
+    /// or changed services, works on other nodes or in another container, or has a new risk.
     pub fn is_outdated_by(&self, later: &Self, store: &Store) -> bool {
         let is_churning = self.restarts_unstable_service(store);
         let is_new = |warning: &Warning| {
@@ -25,7 +25,14 @@ impl TaskPlan {
         };
         !later.is_applicable()
             || self.footprint() != later.footprint()
+            || self.container_of_copy() != later.container_of_copy()
             || later.warnings.iter().any(is_new)
+    }
+
+    /// Returns the container of a file copy, which would also succeed after its task has stopped.
+    fn container_of_copy(&self) -> Option<&str> {
+        let TaskOperation::Copy(copy) = &self.operation else { return None };
+        Some(&copy.container.id)
     }
 
     /// Returns true if the job works in the tasks of a service that keeps restarting.
@@ -40,7 +47,8 @@ impl TaskPlan {
             TaskOperation::Restart(restart) => Some(&restart.container.service),
             TaskOperation::ExecAll(shells) => shells.first().map(|shell| &shell.service),
             TaskOperation::Run(one_off) => Some(&one_off.source),
-            TaskOperation::Copy(_) | TaskOperation::Transfer(_) | TaskOperation::Browse(_) => None,
+            TaskOperation::Copy(copy) => Some(&copy.container.service),
+            TaskOperation::Transfer(_) | TaskOperation::Browse(_) => None,
         }
     }
 

@@ -100,7 +100,7 @@ impl TaskPlan {
             let service = store.service(&restart.container.service)?;
             let may_not_return = has(WarningId::CleanExitIsFinal);
             let uptime = match Uptime::of_handover(service, store) {
-                Uptime::Up { running: running @ 2.., gap, .. } => {
+                Uptime::Up { running: running @ 2.., gap, .. } if !has(WarningId::OnlyTask) => {
                     // Unlike Swarm, the engine stops a task while it still gets requests.
                     let gap = gap.or(Some(RequestGap::DirectClients));
                     Uptime::Up { up: running - 1, running, gap }

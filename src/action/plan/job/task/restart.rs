@@ -46,7 +46,10 @@ pub(super) fn plan(
                     condition is on-failure. A restart of the service always replaces it.";
         warnings.push(Warning::danger(WarningId::CleanExitIsFinal, text));
     }
-    if store.tally(&service.id).running == 1 {
+    // A task that is stopping still counts as running, but can't stand in for this one.
+    let stays_up =
+        |other: &Task| other.id != task.id && other.is_wanted() && store.is_running(other);
+    if !store.tasks_of(&service.id).any(stays_up) {
         let text = "The service is down until the new task is running.";
         warnings.push(Warning::caution(WarningId::OnlyTask, text).causing(Consequence::Downtime));
     }
