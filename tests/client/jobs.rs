@@ -157,6 +157,42 @@ async fn audit_and_exit_code_match_the_final_state_whichever_write_of_a_job_fail
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_restore_is_undone_although_the_manager_is_away_for_a_moment() {
+    const LOST_READS: usize = 4;
+    let swarm = Swarm::new();
+    swarm.expect_success("volume backup shop_db_data --live -o in.tgz --yes").await;
+
+    // The first upload fills the safety copy, and the second one the volume.
+    let uploads = Arc::new(AtomicUsize::new(0));
+    let reads = Arc::new(AtomicUsize::new(0));
+    for (proxy, engine) in &swarm.proxies {
+        let uploads = Arc::clone(&uploads);
+        let reads = Arc::clone(&reads);
+        let engine = engine.clone();
+        proxy.handler(move |line| {
+            if line.starts_with("PUT ") && uploads.fetch_add(1, Ordering::SeqCst) == 1 {
+                return ProxyAction::Respond(REJECTION.into());
+            }
+            let is_read_after_failure =
+                line.contains("/configs ") && uploads.load(Ordering::SeqCst) > 1;
+            if is_read_after_failure && reads.fetch_add(1, Ordering::SeqCst) < LOST_READS {
+                return ProxyAction::LoseRequest;
+            }
+            ProxyAction::Forward(engine.clone())
+        });
+    }
+
+    let (code, text) = swarm.run("volume restore shop_db_data --replace in.tgz --yes").await;
+    assert!(reads.load(Ordering::SeqCst) > LOST_READS, "{text}");
+    assert_eq!(
+        (code, swarm.result_of("restore volume")),
+        (1, Some(AuditResult::Rejected)),
+        "{text}"
+    );
+    assert_eq!(swarm.database().await["Mode"]["Replicated"]["Replicas"], 1);
+}
+
 impl Swarm {
     /// Returns the results in the audit log, apart from the lines that announce a write.
     fn results(&self) -> Vec<AuditResult> {

@@ -18,7 +18,7 @@ use skep_cluster::{
     },
     volumes::Staleness,
 };
-use skep_engine::{EngineError, TaskExitStream, connect::prompts::prompt_for_manager};
+use skep_engine::{EngineError, TaskExitStream};
 
 use super::{Run, owner::Owner, volume::Helper};
 use crate::job::stability::Start;
@@ -27,34 +27,14 @@ use crate::job::stability::Start;
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long to wait for the node's events after a task has stopped.
 const EVENT_TIMEOUT: Duration = Duration::from_millis(300);
-/// How long to retry while the manager is unavailable. This covers a leader election.
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of attempts at an update that fails with a version conflict.
 const MAX_CONFLICTS: usize = 5;
 
 impl Run<'_> {
     async fn read_service(self, hold: &Hold) -> Result<Document> {
         let target = &Target::from(hold.id.clone());
-        let started_at = Instant::now();
-        let mut has_prompted = false;
-        loop {
-            let manager = self.context.manager().connector().clone();
-            match self.context.read(|engine| async move { read(&engine, target).await }).await {
-                Ok(document) => return Ok(document),
-                Err(error)
-                    if matches!(error, EngineError::NotFound { .. })
-                        || started_at.elapsed() > READ_TIMEOUT =>
-                {
-                    return Err(error).with_context(|| format!("can't read {}", hold.name));
-                }
-                // Without a new login, a service that the transfer has stopped would stay down.
-                Err(_) if !has_prompted && manager.pending_login().is_some() => {
-                    has_prompted = true;
-                    prompt_for_manager(&[manager]).await;
-                }
-                Err(_) => self.pause().await?,
-            }
-        }
+        let document = self.read(|engine| async move { read(&engine, target).await }).await;
+        document.with_context(|| format!("can't read {}", hold.name))
     }
 
     /// Writes the spec that `edit` derives from the current document, and reads it back.
@@ -191,7 +171,7 @@ impl Run<'_> {
             let is_partial = record.node == hold.node && record.staleness == Staleness::Incomplete;
             ensure!(!(is_mounted && is_partial), "its volume {} is incomplete", record.volume);
         }
-        let before = self.context.tasks_of(&hold.id).await?;
+        let before = self.read(|engine| async move { engine.tasks_of(&hold.id).await }).await?;
         let edit = |current: &Document| {
             ensure!(self.is_own_hold(&current.spec), "{} was changed by someone else", hold.name);
             Ok(hold.released(current.spec.clone())?)

@@ -17,7 +17,7 @@ mod restore;
 mod stream;
 mod volume;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use futures_util::FutureExt;
@@ -25,7 +25,7 @@ use skep_action::{
     audit::AuditRecord,
     plan::transfer::{Site, Transfer, TransferPlan},
 };
-use skep_engine::{Engine, EngineError};
+use skep_engine::{Engine, EngineError, connect::prompts::prompt_for_manager};
 
 pub(super) use self::volume::find_volume;
 pub use self::{backup::review_output, restore::archive_source};
@@ -37,6 +37,8 @@ use super::{
 use crate::job::JobOutcome;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long to retry while the manager is unavailable. This covers a leader election.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of attempts to reach a node, and the time between them.
 const CONNECT_ATTEMPTS: usize = 3;
 const RECONNECT_DELAY: Duration = Duration::from_secs(2);
@@ -143,6 +145,34 @@ impl Run<'_> {
 
     async fn pause(self) -> Result<()> {
         self.interruptible(tokio::time::sleep(POLL_INTERVAL)).await
+    }
+
+    /// Reads from the manager, and outlasts its short outage or its replacement. A transfer that gave
+    /// up could neither put a volume back nor start the services that it has stopped.
+    async fn read<T, F>(self, read: impl Fn(Engine) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T, EngineError>>,
+    {
+        let started_at = Instant::now();
+        let mut has_prompted = false;
+        loop {
+            let manager = self.context.manager().connector().clone();
+            let error = match self.context.read(&read).await {
+                Ok(value) => return Ok(value),
+                Err(error) => error,
+            };
+            let is_final = matches!(error, EngineError::NotFound { .. }) || error.is_forbidden();
+            if is_final || started_at.elapsed() > READ_TIMEOUT {
+                return Err(error.into());
+            }
+
+            if !has_prompted && manager.pending_login().is_some() {
+                has_prompted = true;
+                prompt_for_manager(&[manager]).await;
+            } else {
+                self.pause().await?;
+            }
+        }
     }
 
     /// Returns a working connection to the engine of `site`.

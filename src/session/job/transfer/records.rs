@@ -10,7 +10,7 @@ use super::{Run, on_site};
 
 impl Run<'_> {
     pub(super) async fn records(self) -> Result<Vec<StaleCopy>> {
-        let configs = self.context.manager().configs().await;
+        let configs = self.read(|manager| async move { manager.configs().await }).await;
         let (configs, _) = configs.context("can't read the records of stale copies")?;
         Ok(configs.items.iter().filter_map(StaleCopy::from_config).collect())
     }
