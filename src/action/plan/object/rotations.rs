@@ -67,7 +67,7 @@ pub(in crate::plan) fn undone_secret_rotations(
 ) -> Vec<UndoneRotation> {
     let mut undone = undone_rotations(StackObject::Secret, specs, store);
     undone.retain(|rotation| {
-        let secret = store.secret(&*rotation.current.id);
+        let secret = store.secret(&rotation.current.id);
         secret.is_some_and(|secret| secret.labels.iter().any(|(key, _)| &**key == FAMILY_LABEL))
     });
     undone
@@ -82,8 +82,8 @@ fn is_rotation_of(
 ) -> bool {
     let describe = |Reference { id, name }: &Reference| {
         let (labels, created) = match kind {
-            StackObject::Secret => store.secret(&**id).map(|s| (&s.labels[..], s.created)),
-            _ => store.config(&**id).map(|c| (&c.labels[..], c.created)),
+            StackObject::Secret => store.secret(id).map(|s| (&s.labels[..], s.created)),
+            _ => store.config(id).map(|c| (&c.labels[..], c.created)),
         }
         .unwrap_or_default();
         (rotation_family(name, labels).to_owned(), created)
