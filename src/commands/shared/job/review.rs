@@ -1,4 +1,4 @@
-//! Plans, confirms and runs the job of a command such as `skep run` or `skep volume backup`.
+//! Shows the plans of a job's operation, with what the local files add, and has them confirmed.
 
 use std::{io::IsTerminal, time::Duration};
 
@@ -10,165 +10,40 @@ use skep_action::plan::{
 };
 use skep_cluster::{
     Store,
-    grant::{ClusterNo, ShellGrant, WriteGrant},
-    volumes::VolumeContent,
+    grant::{ClusterNo, WriteGrant},
 };
 use skep_config::FailOn;
 use skep_session::{
-    Needs,
-    access::OpenShells,
     direct::{DirectSession, ReadOptions},
-    job::{Job, JobOutcome, JobServices, archive_source, inspect_archive, review_output},
+    job::{archive_source, inspect_archive, review_output},
     lifecycle::{Attendance, JobRequest, Operation, OperationError, Reading, Request, State},
-    terminal::{ExitSignals, RelayedJob, relay_job},
 };
 
-use super::unread_input::UnreadInput;
+use super::FailureCodes;
 use crate::{
     CommandContext,
-    exec::{EXIT_BROKEN_PIPE, TERMINATE_TIMEOUT, terminate_shells},
     shared::{
         apply::{PlanOutput, Reviewer},
         args::ConfirmArgs,
-        error::{FAILED, NOT_STARTED, READ_ONLY, UNREACHABLE, USAGE, WithExitCode},
-        grants::command_grants,
+        error::{USAGE, WithExitCode},
         output::print_notices,
         read_swarms::now,
         target,
+        unread_input::UnreadInput,
     },
 };
 
-/// The exit codes for skep's own failures. A command that passes on another program's exit code
-/// needs codes that such programs rarely use.
-#[derive(Clone, Copy)]
-struct FailureCodes {
-    not_started: u8,
-    unknown: u8,
-}
-
-impl FailureCodes {
-    fn of(request: &TaskRequest) -> Self {
-        match request {
-            TaskRequest::Run { .. } | TaskRequest::ExecAll { .. } => {
-                Self { not_started: NOT_STARTED, unknown: UNREACHABLE }
-            }
-            TaskRequest::Restart { .. }
-            | TaskRequest::Copy { .. }
-            | TaskRequest::Transfer(_)
-            | TaskRequest::Browse(_) => Self { not_started: FAILED, unknown: FAILED },
-        }
-    }
-}
-
-/// The grants of a job. A dry run has none.
-pub type JobGrants = Option<(WriteGrant, ShellGrant)>;
-
-/// Returns the grants for the subcommand `name`.
-pub fn grants_for(cx: &CommandContext<'_>, name: &str, args: ConfirmArgs) -> Result<JobGrants> {
-    let cluster = cx.cluster()?;
-    if args.dry_run {
-        return Ok(None);
-    }
-    let grants = command_grants(cluster);
-    grants
-        .map(Some)
-        .with_context(|| format!("'skep {name}' is disabled in read-only mode"))
-        .exit_code(READ_ONLY)
-}
-
-/// Plans `request`, and runs it after confirmation.
-pub async fn run(cx: &CommandContext<'_>, request: TaskRequest, args: ConfirmArgs) -> Result<u8> {
-    let name = match &request {
-        TaskRequest::Restart { .. } => "task restart",
-        TaskRequest::Copy { .. } => "cp",
-        TaskRequest::Transfer(request) => request.command_name(),
-        TaskRequest::Run { .. } => "run",
-        TaskRequest::ExecAll { .. } => "exec",
-        TaskRequest::Browse(_) => "volume files",
-    };
-    let grants = grants_for(cx, name, args)?;
-    let session =
-        cx.open(needs_of(&request)).await.exit_code(FailureCodes::of(&request).unknown)?;
-    run_in(cx, (session, grants), request, args, |_| Ok(0)).await
-}
-
-/// Like [`run`], in a session that is already open. If the job reads a volume, `report` prints its
-/// content and returns the exit code.
-pub async fn run_in(
-    cx: &CommandContext<'_>,
-    (mut session, grants): (DirectSession, JobGrants),
-    request: TaskRequest,
-    args: ConfirmArgs,
-    report: impl FnOnce(VolumeContent) -> Result<u8>,
-) -> Result<u8> {
-    let codes = FailureCodes::of(&request);
-    let grant = grants.as_ref().map(|(grant, _)| grant);
-    let Reviewed { approved, doubt, input } =
-        review(cx, &mut session, request, args, grant).await?;
-    let Some((approved, (grant, shell_grant))) = approved.zip(grants) else {
-        return doubt.map(|()| 0);
-    };
-
-    let (open_shells, shell_warnings) = OpenShells::new();
-    let shells = cx.shell_starter(&session, shell_grant, open_shells.clone())?;
-    shells.nodes.log_in(&approved.plan().operation.container_nodes()).await;
-    let manager = session.manager_for_job();
-    let job =
-        Job::new(JobServices { manager, grant, shells, credentials: cx.credentials() }, approved);
-    let mut signals = ExitSignals::new()?;
-    let mut signal_code = None;
-    let interrupted = async || signal_code = Some(signals.next().await);
-    let RelayedJob { outcome, write_error, content } = relay_job(job, interrupted).await;
-    terminate_shells(open_shells, shell_warnings, TERMINATE_TIMEOUT).await;
-    input.check_again();
-    let write_error = write_error.filter(|error| error.kind() != std::io::ErrorKind::BrokenPipe);
-    match (outcome, write_error) {
-        (JobOutcome::Done(message), _) => {
-            if let Some(content) = content {
-                return report(content);
-            }
-            print_notices(&[message]);
-            doubt.map(|()| 0)
-        }
-        (JobOutcome::NotStarted(reason), _) => Err(anyhow!(reason)).exit_code(codes.not_started),
-        (JobOutcome::Unknown(reason), _) => Err(anyhow!(reason)).exit_code(codes.unknown),
-        (JobOutcome::Undone(reason) | JobOutcome::Partial(reason), _) => Err(anyhow!(reason)),
-        (JobOutcome::Exited(code), Some(error)) => {
-            print_notices(&[format!("exit code {code}, but the output was lost: {error}")]);
-            Ok(code.max(FAILED))
-        }
-        (JobOutcome::Exited(code), None) => Ok(code),
-        (JobOutcome::Canceled, Some(error)) => Err(error).context("can't write the output"),
-        (JobOutcome::Canceled, None) => Ok(signal_code.unwrap_or(EXIT_BROKEN_PIPE)),
-    }
-}
-
-/// Returns what the plan for `request` starts from.
-fn needs_of(request: &TaskRequest) -> Needs {
-    match request {
-        TaskRequest::ExecAll { service, .. } => Needs::services(std::slice::from_ref(service)),
-        TaskRequest::Copy { source, destination } => {
-            let tasks = [source, destination].into_iter().filter_map(|path| path.split_once(':'));
-            Needs::services(&Vec::from_iter(tasks.map(|(task, _)| task.to_owned())))
-        }
-        TaskRequest::Restart { .. }
-        | TaskRequest::Run { .. }
-        | TaskRequest::Transfer(_)
-        | TaskRequest::Browse(_) => Needs::specs(),
-    }
-}
-
 /// The result of a job's review.
-struct Reviewed {
+pub(super) struct Reviewed {
     /// The plan to run, or `None` if this is a dry run or there is nothing to do.
-    approved: Option<ApprovedTaskPlan>,
+    pub approved: Option<ApprovedTaskPlan>,
     /// The rejection to report after the job. See [`defer_doubt`].
-    doubt: Result<()>,
-    input: UnreadInput,
+    pub doubt: Result<()>,
+    pub input: UnreadInput,
 }
 
 /// Shows each plan that the operation for `request` proposes, until one is approved.
-async fn review(
+pub(super) async fn review(
     cx: &CommandContext<'_>,
     session: &mut DirectSession,
     request: TaskRequest,
