@@ -15,6 +15,7 @@ use crate::{
     shared::{
         error::{UNKNOWN, WithExitCode, lookup_error},
         output::{print, print_notices, print_wrapped},
+        swarm_access::report_nodes_without_ssh,
         table::{format_columns, json_text},
     },
 };
@@ -96,7 +97,8 @@ pub async fn run(cx: &CommandContext<'_>, args: &DfArgs) -> Result<u8> {
         print(json_text(&json!({ "nodes": Vec::from_iter(rows.iter().map(row_json)) })))?;
     } else {
         print(table(&rows))?;
-        for row in &rows {
+        let reported = report_nodes_without_ssh(&engines).await;
+        for row in rows.iter().filter(|row| !reported.contains(&row.id)) {
             print_findings(&row.host, &row.usage)?;
             for shortage in row.shortages(cx.thresholds.full_percent) {
                 print_wrapped(&format!("\n{}\n", clean(&shortage)))?;

@@ -14,6 +14,7 @@ use crate::{
     shared::{
         error::{UNKNOWN, WithExitCode},
         output::{print, print_notices},
+        swarm_access::report_nodes_without_ssh,
         table::{format_columns, json_text},
     },
 };
@@ -62,8 +63,11 @@ pub async fn run(cx: &CommandContext<'_>, args: &TopArgs) -> Result<u8> {
     let targets: Vec<_> = store.tasks().filter_map(|task| store.sample_target(task)).collect();
     let is_idle = targets.is_empty();
     let sources = SampleSources { nodes, prometheus: cx.cluster()?.nodes.prometheus.clone() };
-    for batch in sources.sample_once(targets).await {
-        if let Err(error) = &batch.samples {
+    let batches = sources.sample_once(targets).await;
+    let reported = report_nodes_without_ssh(&sources.nodes).await;
+    for batch in batches {
+        let is_reported = matches!(&batch.source, SampleSource::Node(id) if reported.contains(id));
+        if !is_reported && let Err(error) = &batch.samples {
             let source = match &batch.source {
                 SampleSource::Node(id) => store.hostname(id),
                 SampleSource::Prometheus => "Prometheus",

@@ -101,6 +101,10 @@ pub fn commands_work_on_every_engine() {
         let (code, text) = skep(&lab, line);
         assert!(code != 0 && text.contains("--via-swarm"), "{line}: {text}");
     }
+    for line in ["top", "df"] {
+        let (_, text) = skep(&lab, line);
+        assert_eq!(text.matches("--via-swarm").count(), 1, "{line}: {text}");
+    }
     skep(&lab, "--via-swarm --read-only df");
     assert!(!docker(&lab, 1, "events --since 1 --until 0s").contains("skep-access"));
 

@@ -13,7 +13,7 @@ pub(super) mod output;
 pub(super) mod read_swarms;
 pub mod removal;
 pub(super) mod stays;
-pub mod swarm_access;
+pub(super) mod swarm_access;
 pub(super) mod table;
 pub(super) mod target;
 pub(super) mod unread_input;

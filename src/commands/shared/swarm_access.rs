@@ -1,9 +1,13 @@
 //! Lets a command reach the nodes through the Swarm, after `--via-swarm` or a prompt.
 
 use skep_action::{audit::Audit, plan::SwarmAccessPlan};
-use skep_cluster::grant::{ClusterNo, ShellGrant};
+use skep_base::text::name_list;
+use skep_cluster::{
+    NodeId,
+    grant::{ClusterNo, ShellGrant},
+};
 use skep_engine::connect::ClusterTarget;
-use skep_session::access::{AccessOffer, Consent, SwarmAccess};
+use skep_session::access::{AccessOffer, Consent, NodeEngines, SwarmAccess};
 use skep_state::History;
 use tokio::sync::mpsc;
 
@@ -11,6 +15,7 @@ use super::{
     apply::{PlanOutput, Reviewer},
     args::ConfirmArgs,
     grants::{shell_grant, write_grant},
+    output::print_notices,
     user::whoami,
 };
 
@@ -56,4 +61,22 @@ async fn prompt(offer: AccessOffer, cluster: &ClusterTarget, grant: &ShellGrant)
     if let Ok(Some(approved)) = reviewer.review(&outline, Some(grant), approve).await {
         offer.accept(approved);
     }
+}
+
+/// Prints one line for the nodes that only `--via-swarm` could have reached, and returns them. A single
+/// node is left to the caller, whose own line also has the reason.
+pub async fn report_nodes_without_ssh(engines: &NodeEngines) -> Vec<NodeId> {
+    let mut errors = engines.nodes_awaiting_user().await.unwrap_or_default();
+    errors.retain(|_, error| error.offered_host.is_some());
+    if errors.len() < 2 {
+        return Vec::new();
+    }
+
+    let mut hosts = Vec::from_iter(errors.values().filter_map(|e| e.offered_host.as_deref()));
+    hosts.sort_unstable();
+    print_notices(&[format!(
+        "SSH can't reach {}. Pass --via-swarm, or run 'skep nodes' for the reasons.",
+        name_list(hosts)
+    )]);
+    errors.into_keys().collect()
 }

@@ -26,7 +26,7 @@ impl Actor {
             let (logins, is_disconnected) = try_logins(&managers).await;
             request_logins(logins).await;
             if !is_disconnected {
-                engines.log_in(&nodes.await.unwrap_or_default()).await;
+                engines.log_in(&Vec::from_iter(nodes.await.unwrap_or_default().into_keys())).await;
             }
         });
     }

@@ -14,7 +14,7 @@ pub mod storage;
 pub mod survey;
 pub mod swarm_route;
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::future::join_all;
 use skep_base::sort::SharedSort;
@@ -239,7 +239,7 @@ impl NodeEngines {
     }
 
     /// Returns the nodes that have failed for lack of a prompt or of a consent, as of this call.
-    pub fn nodes_awaiting_user(&self) -> oneshot::Receiver<Vec<NodeId>> {
+    pub fn nodes_awaiting_user(&self) -> oneshot::Receiver<BTreeMap<NodeId, NodeAccessError>> {
         let (reply_tx, reply_rx) = oneshot::channel();
         let _ = self.pool.send(NodeRequest::AwaitingUser(reply_tx));
         reply_rx

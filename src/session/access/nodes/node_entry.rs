@@ -89,10 +89,10 @@ impl NodeEntry {
         NodeAccessStatus { access, machine: self.machine.clone() }
     }
 
-    /// Returns true if the last attempt has failed for lack of a prompt or of a consent.
-    pub fn awaits_user(&self) -> bool {
-        let ConnectionState::Failed(error) = &self.state else { return false };
-        error.needs_prompt() || error.offered_host.is_some()
+    /// Returns the error if the last attempt has failed for lack of a prompt or of a consent.
+    pub fn error_awaiting_user(&self) -> Option<&NodeAccessError> {
+        let ConnectionState::Failed(error) = &self.state else { return None };
+        (error.needs_prompt() || error.offered_host.is_some()).then_some(error)
     }
 
     /// Returns true if the entry may be dropped for being idle.
@@ -102,7 +102,7 @@ impl NodeEntry {
             ConnectionState::Connecting => false,
             ConnectionState::Connected(connection) => !connection.engine.connector().was_prompted(),
             // A view may still offer the login.
-            ConnectionState::Failed(_) => !self.awaits_user(),
+            ConnectionState::Failed(_) => self.error_awaiting_user().is_none(),
         }
     }
 

@@ -1,6 +1,10 @@
 //! The task that owns the connection state of every node.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 
 use skep_base::backoff::Backoff;
 use skep_cluster::{NodeId, hosts::Machine};
@@ -79,7 +83,7 @@ pub(super) enum NodeRequest {
     Poll(NodeId),
     /// Sets the channel for the task exits on connected nodes.
     ReportExits(mpsc::Sender<TaskExit>),
-    AwaitingUser(oneshot::Sender<Vec<NodeId>>),
+    AwaitingUser(oneshot::Sender<BTreeMap<NodeId, NodeAccessError>>),
     /// Retries all failed connections.
     Retry,
 }
@@ -191,8 +195,10 @@ where
             NodeRequest::ShowMeters(shows_meters) => self.shows_meters = shows_meters,
             NodeRequest::ReportExits(exits) => self.exits = Some(exits),
             NodeRequest::AwaitingUser(reply) => {
-                let nodes = self.nodes.iter().filter(|(_, entry)| entry.awaits_user());
-                let _ = reply.send(nodes.map(|(node, _)| node.clone()).collect());
+                let errors = self.nodes.iter().filter_map(|(node, entry)| {
+                    Some((node.clone(), entry.error_awaiting_user()?.clone()))
+                });
+                let _ = reply.send(errors.collect());
             }
             NodeRequest::Retry => {
                 for entry in self.nodes.values_mut() {
