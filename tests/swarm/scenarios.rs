@@ -52,6 +52,10 @@ pub const REGULAR: &[Scenario] = &[
         calm::completed_services_are_not_reported,
     ),
     shared(
+        "causes: reports the correct cause when several are plausible",
+        causes::reports_correct_cause,
+    ),
+    shared(
         "cluster: shows nodes and services on every engine version",
         basics::shows_nodes_and_services,
     ),
@@ -118,6 +122,10 @@ pub const REGULAR: &[Scenario] = &[
         maintenance::only_a_plain_drain_loses_replicas,
     ),
     shared("monitor: a crash loop opens and resolves one alert", monitor::crash_loop_is_one_alert),
+    fresh(
+        "monitor: a reboot under a silence sends nothing",
+        monitor::silenced_reboot_sends_nothing,
+    ),
     shared(
         "networks: a probe explains why a published port is dead",
         networks::probe_explains_why_a_published_port_is_dead,
@@ -159,6 +167,10 @@ pub const REGULAR: &[Scenario] = &[
         "port-forward: follows its service and reaches no other",
         forward::forward_follows_its_service_and_no_other,
     ),
+    fresh(
+        "production: routine operations raise no alarms",
+        production::routine_operations_raise_no_alarms,
+    ),
     shared(
         "proxy: denied requests are reported and do not affect others",
         proxy::denied_endpoints_are_reported,
@@ -167,11 +179,20 @@ pub const REGULAR: &[Scenario] = &[
         "prune: keeps what a rollback needs, and the logs of crashed tasks",
         cleanup::prune_preserves_rollbacks_and_logs,
     ),
+    fresh(
+        "quorum: a loss is reported everywhere until quorum is restored",
+        quorum::loss_is_reported,
+    ),
     shared("read-only mode rejects all changes", basics::read_only_rejects_changes),
     shared("registry: pins and updates a private image", registry::updates_private_image),
     shared(
         "registry: lists tags on the manager's loopback",
         registry::lists_tags_on_the_managers_loopback,
+    ),
+    shared("wall: floods of lines hide no full disk", watching::floods_hide_no_full_disk),
+    shared(
+        "chains: a site shows the bad release and the hang of its server",
+        chains::bad_release_and_hang_of_a_server_are_found_by_its_site,
     ),
     shared(
         "releases: --verify rolls back a deploy that logs new errors",
@@ -218,6 +239,10 @@ pub const REGULAR: &[Scenario] = &[
         "ssh: connects by key, jump host, forwarding or dial-stdio, and cleans up",
         reach::connects_over_ssh,
     ),
+    shared(
+        "ssh: the daily loop works with every kind of login",
+        logins::daily_loop_works_with_every_login,
+    ),
     shared("stacks: stop and start skip a finished one-shot", rotation::stops_and_starts_stack),
     shared(
         "stacks: a deploy writes only the objects that changed",
@@ -237,6 +262,10 @@ pub const REGULAR: &[Scenario] = &[
         reach::verifies_tls_connections,
     ),
     fresh("triage: the timeline is recorded and survives a restart", triage::records_timeline),
+    fresh(
+        "triage: reports the impact of lost, partitioned and drained nodes",
+        triage::diagnoses_lost_nodes,
+    ),
     fresh("usage: a lost node turns stale", usage::lost_node_turns_stale),
     shared(
         "versions: rolls back to a spec that the engine no longer has",
@@ -291,35 +320,6 @@ pub const REGULAR: &[Scenario] = &[
 
 /// The scenarios that run only with `SKEP_SWARM=full`, or when they are selected by title.
 pub const FULL_ONLY: &[Scenario] = &[
-    shared(
-        "ssh: the daily loop works with every kind of login",
-        logins::daily_loop_works_with_every_login,
-    ),
-    fresh(
-        "quorum: a loss is reported everywhere until quorum is restored",
-        quorum::loss_is_reported,
-    ),
-    fresh(
-        "production: routine operations raise no alarms",
-        production::routine_operations_raise_no_alarms,
-    ),
-    shared(
-        "chains: a site shows the bad release and the hang of its server",
-        chains::bad_release_and_hang_of_a_server_are_found_by_its_site,
-    ),
-    shared("wall: floods of lines hide no full disk", watching::floods_hide_no_full_disk),
-    fresh(
-        "triage: reports the impact of lost, partitioned and drained nodes",
-        triage::diagnoses_lost_nodes,
-    ),
-    shared(
-        "causes: reports the correct cause when several are plausible",
-        causes::reports_correct_cause,
-    ),
-    fresh(
-        "monitor: a reboot under a silence sends nothing",
-        monitor::silenced_reboot_sends_nothing,
-    ),
     custom(
         "hosts: a standalone proxy runs, stops and is replaced",
         hosts::follows_a_standalone_proxy,
