@@ -94,7 +94,7 @@ pub(super) async fn review(
         };
 
         operation.confirm_job(approved);
-        // Nobody has taken time to read a hidden plan, so the store is still current.
+        // A hidden plan is confirmed at once, so the store is still current.
         if is_hidden {
             operation.provide(Reading::Cluster, session.store().into());
         }
