@@ -42,13 +42,13 @@ impl Eq for PendingLogin {}
 #[derive(Debug)]
 pub struct LoginRequest {
     logins: Vec<PendingLogin>,
-    _pending: oneshot::Sender<()>,
+    completed: oneshot::Sender<bool>,
 }
 
 impl LoginRequest {
     /// Performs the logins. Nothing else may use the terminal meanwhile.
     pub async fn run(self) {
-        prompt(self.logins).await;
+        let _ = self.completed.send(prompt(self.logins).await);
     }
 }
 
@@ -86,9 +86,10 @@ pub fn prompt_time() -> Duration {
 }
 
 /// Performs `logins` if the front end can prompt. Call this only in response to the user.
-pub async fn request_logins(logins: Vec<PendingLogin>) {
+/// Returns false if the user cancels.
+pub async fn request_logins(logins: Vec<PendingLogin>) -> bool {
     match FRONT_END.get().filter(|_| !logins.is_empty()) {
-        None => {}
+        None => true,
         Some(FrontEnd::Command) => {
             let canceled = !prompt(logins).await;
             // Only ssh has received the Ctrl-c, but the command should end as well.
@@ -96,11 +97,12 @@ pub async fn request_logins(logins: Vec<PendingLogin>) {
                 // Let the signal's handler run before the caller reports the failed login.
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
+            !canceled
         }
         Some(FrontEnd::Ui { requests, .. }) => {
-            let (_pending, finished) = oneshot::channel();
-            let _ = requests.send(LoginRequest { logins, _pending });
-            let _ = finished.await;
+            let (completed, finished) = oneshot::channel();
+            let _ = requests.send(LoginRequest { logins, completed });
+            finished.await.unwrap_or(false)
         }
     }
 }

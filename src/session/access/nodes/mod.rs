@@ -218,8 +218,11 @@ impl NodeEngines {
         logins.shared_sort_by(|a, b| a.name.cmp(&b.name));
         logins.dedup();
         if !logins.is_empty() {
-            request_logins(logins).await;
+            let canceled = !request_logins(logins).await;
             self.retry();
+            if canceled {
+                return;
+            }
             errors = self.connect_all(nodes).await;
         }
 
