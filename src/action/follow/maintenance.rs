@@ -12,7 +12,8 @@ use std::{
 use serde_json::Value;
 use skep_base::{sort::SharedSort, text::name_list};
 use skep_cluster::{
-    Availability, Mode, Service, ServiceId, Store, Timestamp, scheduling::simulate_eviction,
+    Availability, Mode, Service, ServiceId, Store, Timestamp, UpdateStatus,
+    scheduling::{has_surplus_slots, is_safe_to_scale_down, occupied_slots, simulate_eviction},
     spec::same_spec,
 };
 
@@ -67,6 +68,8 @@ pub struct MaintenanceTracker {
     written: HashMap<Target, (u64, Timestamp)>,
     /// The objects whose handover or drain this tracker has started.
     started: HashSet<Target>,
+    /// The services whose scale-down has been repeated, which is tried once.
+    repeated: HashSet<Target>,
     /// The services whose running counts decide the result.
     affected: BTreeSet<ServiceId>,
     /// The temporary specs that other clients must not change while the handovers are in progress.
@@ -105,6 +108,7 @@ impl MaintenanceTracker {
             pending: None,
             written: HashMap::new(),
             started: HashSet::new(),
+            repeated: HashSet::new(),
             affected: BTreeSet::new(),
             expected_specs: HashMap::new(),
             stranded: None,
@@ -196,12 +200,34 @@ impl MaintenanceTracker {
             {
                 Next::Wait("the running counts".to_owned())
             }
+            Next::Done => self.repeat_scale_down(store).unwrap_or(Next::Done),
             // Someone has reverted the first attempt.
             Next::Write(target, write) if write.is_start() && self.started.contains(&target) => {
                 Next::Fail(Failure::Changed(store.name_of(&target.subject())))
             }
             next => next,
         }
+    }
+
+    /// Returns the write for a restored service in which Swarm has kept an extra task.
+    fn repeat_scale_down(&self, store: &Store) -> Option<Next> {
+        let is_incomplete = |service: &Service| {
+            let Mode::Replicated(replicas) = service.mode else { return false };
+            has_surplus_slots(store, service)
+                && is_safe_to_scale_down(store, &occupied_slots(store, service), replicas)
+                && service.handover_marker().is_none()
+                && !service.update.as_ref().is_some_and(UpdateStatus::is_unfinished)
+        };
+        let target = self.written.keys().find(|target| {
+            let service = target.service().and_then(|id| store.service(id));
+            service.is_some_and(is_incomplete) && !self.repeated.contains(target)
+        })?;
+
+        let drain = match &self.goal.operation {
+            Maintenance::Drain(node) => Some(node.clone()),
+            Maintenance::Rebalance => None,
+        };
+        Some(Next::Write(target.clone(), MaintenanceWrite::RepeatScaleDown(drain)))
     }
 
     /// Returns the name of a service whose temporary spec someone else has changed.
@@ -339,6 +365,9 @@ impl MaintenanceTracker {
                         MaintenanceWrite::Restore => self.expected_specs.remove(service),
                         _ => self.expected_specs.insert(service.clone(), step.after.clone()),
                     };
+                }
+                if let MaintenanceWrite::RepeatScaleDown(_) = write {
+                    self.repeated.insert(step.target.clone());
                 }
                 if write.is_start() {
                     self.started.insert(step.target.clone());

@@ -31,7 +31,9 @@ pub use placement::{
 };
 pub use redundancy::{NodeLossImpact, services_at_risk, services_at_risk_on, worst_node_loss};
 pub use restart::{NoRestart, no_restart, no_restart_after_exit};
-pub use scale_down::{Slots, is_safe_to_scale_down, occupied_slots, stopped_by_scaling};
+pub use scale_down::{
+    Slots, has_surplus_slots, is_safe_to_scale_down, occupied_slots, stopped_by_scaling,
+};
 pub use start_first::{
     Stall, StartFirstConflict, blocked_replacement, stalled_update, start_first_conflict,
 };

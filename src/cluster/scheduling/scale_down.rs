@@ -43,6 +43,15 @@ pub fn occupied_slots<'s>(store: &'s Store, service: &Service) -> Slots<'s> {
     slots
 }
 
+/// Returns true if a scale-down of `service` has not removed all the slots that it should.
+///
+/// The orchestrator fails to remove a task whose status changes at the same moment. It tries again
+/// only after the next write to the service.
+pub fn has_surplus_slots(store: &Store, service: &Service) -> bool {
+    let Mode::Replicated(replicas) = service.mode else { return false };
+    wanted_slots(store, &service.id).len() as u64 > replicas
+}
+
 /// Returns the rank and the number of running tasks of each slot. The last slot is removed first.
 fn ranked(store: &Store, slots: &Slots<'_>) -> Vec<(usize, u64)> {
     let running = |tasks: &[&Task]| {

@@ -10,8 +10,8 @@ use skep::{
             Change, ConfirmMode, Confirmation, Document, NoPreviousSpec, Outcome, Plan, Refusal,
             ServiceHistory, Step, Target,
             maintenance::{
-                Failure, Maintenance, MaintenancePlan, Obstacle, ServiceOutline, StartFirst,
-                Treatment,
+                Failure, Maintenance, MaintenancePlan, Obstacle, ServiceOutline, ServiceState,
+                StartFirst, Treatment,
             },
         },
     },
@@ -76,8 +76,8 @@ struct Swarm {
     now: Timestamp,
     /// Whether new tasks stay in the state `starting`.
     is_stuck: bool,
-    /// Whether tasks keep running after the number of replicas was reduced.
-    ignores_scale_down: bool,
+    /// The number of further writes after which the surplus tasks are not removed.
+    missed_scale_downs: usize,
     min_running: usize,
     first_tasks: Vec<Task>,
     /// The number of tasks of another service on node a.
@@ -93,7 +93,7 @@ impl Swarm {
             c,
             now: NOW,
             is_stuck,
-            ignores_scale_down: false,
+            missed_scale_downs: 0,
             min_running: hosts.len(),
         }
     }
@@ -210,7 +210,9 @@ impl Swarm {
             ranked.push((rank.unwrap_or(usize::MAX), tasks));
         }
         ranked.sort_by_key(|(rank, _)| *rank);
-        if !self.ignores_scale_down {
+        if ranked.len() > replicas && self.missed_scale_downs > 0 {
+            self.missed_scale_downs -= 1;
+        } else {
             self.c.tasks = ranked.into_iter().take(replicas).flat_map(|(_, tasks)| tasks).collect();
         }
         while self.slots().len() < replicas {
@@ -451,9 +453,29 @@ fn concurrent_deploy_stops_the_operation_and_the_result_has_the_real_counts() {
 #[test]
 fn operation_is_no_success_while_extra_tasks_keep_running() {
     let mut swarm = Swarm::new("aaa", false);
-    swarm.ignores_scale_down = true;
+    swarm.missed_scale_downs = usize::MAX;
     let status = swarm.run(swarm.plan(&Maintenance::Rebalance), 1_000);
     assert_eq!(status, MaintenanceStatus::Degraded(Failure::ExtraTasksRunning("web".into())));
+}
+
+#[test]
+fn scale_down_that_swarm_has_missed_is_repeated() {
+    for (operation, hosts, _) in cases() {
+        let case = format!("{operation:?} on {hosts}");
+        let mut swarm = Swarm::new(hosts, false);
+        swarm.missed_scale_downs = 1;
+        assert_eq!(swarm.run(swarm.plan(&operation), 100), MaintenanceStatus::Done, "{case}");
+        swarm.assert_intact(hosts, &case);
+    }
+}
+
+#[test]
+fn extra_task_that_has_not_started_yet_keeps_the_operation_open() {
+    let mut swarm = Swarm::new("ab", true);
+    swarm.add_task(3);
+    let store = swarm.store();
+    let state = ServiceState::of(store.find_service("web").unwrap(), &store);
+    assert_eq!((state.running, state.is_changing), (2, true));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use skep_base::text::pluralize;
-use skep_cluster::{Service, Store, Task};
+use skep_cluster::{Service, Store, Task, scheduling::has_surplus_slots};
 
 /// How many of a service's tasks are running.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +46,7 @@ impl ServiceState {
         };
         let is_stopping = |task: &Task| task.is_stopping() && store.is_running(task);
         let is_changing = running > progress.desired
+            || has_surplus_slots(store, service)
             || running < desired && tasks().any(|task| is_starting(task) || is_stopping(task));
         Self { name: service.name.to_string(), running, desired, extra_replicas, is_changing }
     }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use skep_cluster::{
-    Availability, Store,
+    Availability, NodeId, Store,
     spec::{DRAIN_LABEL, ForcedUpdate, HandoverSettings, undo_handover, with_handover},
 };
 
@@ -29,6 +29,9 @@ pub enum MaintenanceWrite {
     Handover(HandoverSettings),
     /// Restores a service's own spec.
     Restore,
+    /// Adds only the label of a handover, so that Swarm completes a scale-down. Holds the node that
+    /// is being drained.
+    RepeatScaleDown(Option<NodeId>),
 }
 
 impl MaintenanceWrite {
@@ -37,7 +40,7 @@ impl MaintenanceWrite {
         match self {
             Self::PauseNode => true,
             Self::Handover(settings) => !settings.is_canceled() && !settings.is_stuck,
-            Self::DrainNode | Self::ReleaseNode | Self::Restore => false,
+            Self::DrainNode | Self::ReleaseNode | Self::Restore | Self::RepeatScaleDown(_) => false,
         }
     }
 }
@@ -68,6 +71,9 @@ impl Operation for &MaintenanceWrite {
                 ("start replacements for", "start move", Targets::Services)
             }
             MaintenanceWrite::Restore => ("restore the spec of", "end move", Targets::Services),
+            MaintenanceWrite::RepeatScaleDown(_) => {
+                ("repeat the scale-down of", "end move", Targets::Services)
+            }
         };
         Profile {
             names: Names { verb, ..Names::all(stored_name) },
@@ -102,6 +108,10 @@ impl Operation for &MaintenanceWrite {
                 spec = with_handover(&spec, settings).ok_or(Refusal::NotScalable)?;
             }
             MaintenanceWrite::Restore => undo_handover(&mut spec),
+            MaintenanceWrite::RepeatScaleDown(drain) => {
+                let settings = HandoverSettings { drain: drain.clone(), ..Default::default() };
+                spec = with_handover(&spec, &settings).ok_or(Refusal::NotScalable)?;
+            }
         }
         if spec == document.spec {
             return Err(Refusal::NoEffect("this step has already been applied".into()));
