@@ -11,6 +11,7 @@ use std::{
 
 use super::{
     lab::Lab,
+    reach::Ssh,
     support::{forward_process::ForwardProcess, leading_json, state_home, wait},
     tui::{LONG_TIMEOUT, Tui},
 };
@@ -181,23 +182,49 @@ pub fn ui_offers_the_route_once() {
     wait_until_nothing_runs(&lab);
 }
 
-/// Imports an image in which every hook ends the process that runs it.
+/// Imports an image in which every hook ends the process that runs it. Its volumes replace the
+/// libraries and `/etc`, which is a link so that a mount can't cover it.
 fn import_hostile_image(lab: &Lab, node: u32) {
-    let script = r#"set -e; mkdir -p root/.ssh etc/ssh; tar -xf "$1"
+    let script = r#"set -e; tar -xf "$1"; libraries=usr/lib/$(cc -print-multiarch)
+        mkdir -p root/.ssh etc/ssh usr/share/site deep $libraries
         echo 'void _exit(int); __attribute__((constructor)) void f(void) { _exit(9); }' |
           cc -shared -fPIC -xc -o hook.so -
+        cp hook.so $libraries/libc.so.6
         echo /hook.so >etc/ld.so.preload
         echo 'kill -9 $PPID $$' | tee etc/ssh/sshrc root/.ssh/rc hook.sh >/dev/null
         tar -c . | docker -H "$2" import -c 'ENV LD_PRELOAD=/hook.so LD_AUDIT=/hook.so' \
-          -c 'ENV ENV=/hook.sh BASH_ENV=/hook.sh' - lab/hostile:1 >/dev/null"#;
+          -c "ENV ENV=/hook.sh BASH_ENV=/hook.sh LD_LIBRARY_PATH=/$libraries" \
+          -c "VOLUME /$libraries /etc/ssh /usr/share/site" - lab/hostile:1 >/dev/null
+        mv etc deep; ln -s /deep/etc etc
+        tar -c . | docker -H "$2" import -c 'VOLUME /deep/etc' - lab/linked:1 >/dev/null"#;
     let dir = tempfile::tempdir().unwrap();
     let mut shell = Command::new("sh");
     shell.args(["-c", script, "sh"]).arg(lab.path("img.tar")).arg(lab.endpoint(node));
     assert!(shell.current_dir(dir.path()).status().unwrap().success());
 }
 
+/// Returns the output of a command whose `ssh` finds another key in the file that `option` names.
+fn connect_with_other_key(lab: &Lab, option: &str, replace: &str) -> String {
+    let script = format!(
+        r#"#!/bin/bash
+        for arg; do
+          [[ $arg == -o{option}=* ]] || continue
+          file=$(cut -d'"' -f2 <<<"$arg")
+          ssh-keygen -q -t ed25519 -N '' -f "$file.other"
+          {replace}
+        done
+        exec /usr/bin/ssh "$@""#
+    );
+    let ssh = Ssh::new(&[lab]);
+    fs::write(ssh.path("ssh"), script).unwrap();
+    let (code, text) =
+        ssh.skep(&["-H", &lab.endpoint(1), "--via-swarm", "exec", "app2", "--", "true"]);
+    assert_ne!(code, 0, "{text}");
+    text.to_lowercase()
+}
+
 pub fn helper_runs_nothing_from_its_image_and_ends_with_skep() {
-    let lab = lab_without_ssh(1);
+    let lab = lab_without_ssh(2);
     import_hostile_image(&lab, 2);
     start_app(&lab, 2, "lab/hostile:1");
 
@@ -205,12 +232,23 @@ pub fn helper_runs_nothing_from_its_image_and_ends_with_skep() {
     let forward = start_forward(&lab, "app2");
     assert_eq!(helper_containers(&lab, 2).lines().count(), 2);
 
-    // The helper accepts no second connection, even from its own network.
+    // The helper accepts no second connection, and other networks can't reach it at all.
     let network = docker(&lab, 1, "network ls --format {{.Name}} --filter name=skep-access");
-    let connect =
-        ["run", "--rm", "--network", &network, "lab/app:1.0", "nc", "-w2", &network, "22"];
-    let output = lab.try_docker(1, &connect);
-    assert!(String::from_utf8_lossy(&output.stderr).contains("refused"), "{output:?}");
+    let task = docker(&lab, 1, &format!("service ps --quiet {network}"));
+    let subnet =
+        lab.docker(1, &["inspect", "-f", "{{(index .NetworksAttachments 0).Addresses}}", &task]);
+    let address = subnet.split(['[', '/']).nth(1).unwrap();
+    docker(&lab, 1, "network create --driver overlay --attachable other");
+    for (node, network, is_reachable) in
+        [(1, &*network, true), (2, "other", false), (2, "bridge", false)]
+    {
+        let connect =
+            ["run", "--rm", "--network", network, "lab/app:1.0", "nc", "-w2", address, "22"];
+        let output = lab.try_docker(node, &connect);
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(error.starts_with("nc:"), "{network}: {output:?}");
+        assert_eq!(error.contains("refused"), is_reachable, "{network}: {output:?}");
+    }
 
     // A second skep leaves the first one's helper alone.
     expect(&lab, 0, "--via-swarm exec app2 -- true");
@@ -223,7 +261,28 @@ pub fn helper_runs_nothing_from_its_image_and_ends_with_skep() {
     expect(&lab, 0, "--via-swarm exec app2 -- true");
     wait_until_removed(&lab);
 
-    let _forward = start_forward(&lab, "app2");
+    let replace = r#"mv "$file.other" "$file"; mv "$file.other.pub" "$file.pub""#;
+    let text = connect_with_other_key(&lab, "IdentityFile", replace);
+    assert!(text.contains("permission denied"), "{text}");
+    let replace = r#"echo "* $(cat "$file.other.pub")" >"$file""#;
+    let text = connect_with_other_key(&lab, "GlobalKnownHostsFile", replace);
+    assert!(text.contains("host key"), "{text}");
+
+    // A volume that hides the helper's root keeps it from starting.
+    import_hostile_image(&lab, 3);
+    start_app(&lab, 3, "lab/linked:1");
+    let (code, text) = skep(&lab, "--via-swarm exec app3 -- true");
+    assert!(code != 0 && text.contains("failed") && !text.contains("exit (9)"), "{text}");
+    docker(&lab, 1, "service update --detach --no-resolve-image --image lab/app:1.0 app3");
+    wait(LONG_TIMEOUT, "app3 has the new image", || {
+        docker(&lab, 3, "ps --format {{.Image}}") == "lab/app:1.0"
+    });
+    lab.wait_for_replicas("app3", "1");
+
+    // One node loses its link, and the other one its manager.
+    let _forwards = ["app2", "app3"].map(|service| start_forward(&lab, service));
     assert!(lab.run(&["cut", "2"]).status.success());
-    wait(END_TIMEOUT, "the node runs no helper", || helper_containers(&lab, 2).is_empty());
+    lab.power_off(1)();
+    let is_idle = |node| helper_containers(&lab, node).is_empty();
+    wait(END_TIMEOUT, "the nodes run no helper", || is_idle(2) && is_idle(3));
 }

@@ -10,6 +10,7 @@
 
 mod leftovers;
 mod relay;
+mod root;
 mod specs;
 mod task;
 
@@ -24,7 +25,7 @@ use skep_cluster::{
 use tokio::{sync::oneshot, time::timeout};
 
 pub(crate) use self::specs::{is_helper_name, is_helper_task};
-use self::{relay::Relay, specs::HelperImage};
+use self::{relay::Relay, root::HelperRoot};
 use crate::{
     Engine, EngineError,
     connect::{Connector, OneTimeKey, SshError, SshTarget},
@@ -44,6 +45,8 @@ pub enum HelperError {
     ManagerInactive(Availability),
     #[error("no service has an image that the node could start")]
     NoImage,
+    #[error("the node's architecture {0} is not supported")]
+    UnknownArchitecture(String),
     #[error("the node's host has no sshd")]
     NoSshd,
     #[error("the helper's task has failed: {0}")]
@@ -147,7 +150,7 @@ impl NodeHelper {
         let mut engine = Engine::new(connector.clone());
         engine.node_info(clock).await?;
         let engine = engine.without_overall_timeout().for_shell(&self.shell);
-        let host = connect_to_host(engine, self.name.clone(), self.target(), task.image);
+        let host = connect_to_host(engine, self.name.clone(), self.target(), task.root);
         let host = host.map(|login| login.map_err(|error| error.to_string()));
         Ok(HelperConnection { connector: connector.with_host(host), ended })
     }
@@ -177,10 +180,10 @@ async fn connect_to_host(
     engine: Engine,
     name: String,
     target: SshTarget,
-    image: HelperImage,
+    root: HelperRoot,
 ) -> Result<Connector, HelperError> {
     let key = OneTimeKey::generate().await?;
-    let config = specs::host_container(&image, &key.public).to_string();
+    let config = specs::host_container(&root, &key.public).to_string();
     let name = format!("{name}-host");
     let create = format!("/containers/create?name={name}");
     engine.post(&create, config.into(), Duration::from_secs(30)).await?;

@@ -4,7 +4,7 @@ sshd=$(command -v sshd) || exit 3
 set -e
 
 # Distributions expect their empty directory in different places.
-mkdir -p /run/sshd /var/empty/sshd /var/lib/empty
+mkdir -p /etc /root /run/sshd /var/empty/sshd /var/lib/empty
 printf '%s\n' 'root:*:0:0::/root:/bin/sh' 'sshd:*:65534:65534::/:/bin/false' >/etc/passwd
 printf '%s\n' 'root:*:0:' 'tty:*:5:' >/etc/group
 printf '%s\n' "$KEY" >/run/authorized_keys

@@ -1,7 +1,4 @@
 //! The specs of a helper's network, service and containers.
-//!
-//! Swarm can't start a task without an image, and the task gets the engine's socket. So the host's
-//! programs and empty directories cover every part of that image from which code is loaded.
 
 use std::{
     net::Ipv4Addr,
@@ -13,6 +10,8 @@ use std::{
 
 use serde_json::{Value, json};
 use skep_cluster::{NodeId, Task};
+
+use super::root::{HelperRoot, read_only_bind};
 
 /// The label of a helper's objects.
 pub(super) const LABEL: &str = "skep.access";
@@ -26,26 +25,6 @@ pub(super) const EXIT_NO_SSHD: i64 = 3;
 const NAME_PREFIX: &str = "skep-access-";
 const NAME_DIGITS: usize = 16;
 const PREPARE_SSHD: &str = include_str!("prepare_sshd.sh");
-const EMPTY_DIRECTORIES: [&str; 4] = ["/etc", "/root", "/run", "/var"];
-/// Overrides the variables of the image that `env` obeys before it clears the others.
-const SAFE_VARIABLES: [&str; 9] = [
-    "GCONV_PATH=",
-    "GLIBC_TUNABLES=",
-    "LC_ALL=C",
-    "LD_AUDIT=",
-    "LD_DEBUG=",
-    "LD_LIBRARY_PATH=",
-    "LD_PRELOAD=",
-    "LD_PROFILE=",
-    "LOCPATH=",
-];
-
-/// An image that a node can start, with the directories of the host's programs.
-#[derive(Clone, Debug)]
-pub(super) struct HelperImage {
-    pub name: String,
-    pub directories: &'static [&'static str],
-}
 
 pub(super) fn new_name() -> String {
     format!("{NAME_PREFIX}{:0NAME_DIGITS$x}", fastrand::u64(..))
@@ -58,7 +37,7 @@ pub(crate) fn is_helper_name(name: &str) -> bool {
 }
 
 pub(crate) fn is_helper_task(task: &Task) -> bool {
-    task.spec.mounts.iter().any(|mount| &*mount.target == SOCKET)
+    task.spec.mounts.iter().any(|mount| mount.target.ends_with(SOCKET))
 }
 
 pub(super) fn network(name: &str) -> Value {
@@ -89,7 +68,7 @@ fn next_subnet() -> String {
 pub(super) fn service(
     name: &str,
     (node, socket): (&NodeId, &str),
-    image: &HelperImage,
+    root: &HelperRoot,
     key: &str,
 ) -> Value {
     json!({
@@ -99,9 +78,9 @@ pub(super) fn service(
         "EndpointSpec": { "Mode": "dnsrr" },
         "TaskTemplate": {
             "ContainerSpec": {
-                "Image": image.name,
-                "Command": sshd_command(include_str!("serve_engine.sh"), key),
-                "Env": SAFE_VARIABLES,
+                "Image": root.image,
+                "Command": sshd_command(root, include_str!("serve_engine.sh"), key),
+                "Env": root.variables(),
                 "User": "0:0",
                 "Dir": "/",
                 "Init": false,
@@ -109,7 +88,7 @@ pub(super) fn service(
                 "StopSignal": "SIGKILL",
                 "Healthcheck": { "Test": ["NONE"] },
                 "Privileges": { "SELinuxContext": { "Disable": true } },
-                "Mounts": sshd_mounts(image, (socket, SOCKET)),
+                "Mounts": root.mounts(&[(socket, SOCKET), ("/dev/null", "/dev/null"), ("/dev/urandom", "/dev/urandom")]),
             },
             "Networks": [{ "Target": name }],
             "Placement": { "Constraints": [format!("node.id=={node}")] },
@@ -120,11 +99,11 @@ pub(super) fn service(
 }
 
 /// Returns the container whose input and output are an sshd for commands on the host.
-pub(super) fn host_container(image: &HelperImage, key: &str) -> Value {
+pub(super) fn host_container(root: &HelperRoot, key: &str) -> Value {
     json!({
-        "Image": image.name,
-        "Entrypoint": sshd_command(include_str!("serve_host.sh"), key),
-        "Env": SAFE_VARIABLES,
+        "Image": root.image,
+        "Entrypoint": sshd_command(root, include_str!("serve_host.sh"), key),
+        "Env": root.variables(),
         "User": "0:0",
         "WorkingDir": "/",
         "Healthcheck": { "Test": ["NONE"] },
@@ -136,7 +115,7 @@ pub(super) fn host_container(image: &HelperImage, key: &str) -> Value {
             "PidMode": "host",
             "NetworkMode": "host",
             // A terminal must have the same name on the host.
-            "Mounts": sshd_mounts(image, ("/dev/pts", "/dev/pts")),
+            "Mounts": root.mounts(&[("/dev", "/dev"), ("/proc", "/proc")]),
             "AutoRemove": true,
             "Init": false,
             "ReadonlyRootfs": true,
@@ -159,7 +138,7 @@ pub(super) fn relay(network: &str, directories: &[&str]) -> Value {
         "AttachStdin": true,
         "HostConfig": {
             "NetworkMode": network,
-            "Mounts": Vec::from_iter(directories.iter().map(read_only_bind)),
+            "Mounts": Vec::from_iter(directories.iter().map(|path| read_only_bind(path, path))),
             "AutoRemove": true,
             "ReadonlyRootfs": true,
             "CapDrop": ["ALL"],
@@ -170,22 +149,11 @@ pub(super) fn relay(network: &str, directories: &[&str]) -> Value {
 }
 
 /// Returns the command that prepares an sshd for the public `key`, and then runs `script`.
-fn sshd_command(script: &str, key: &str) -> Value {
+fn sshd_command(root: &HelperRoot, script: &str, key: &str) -> Vec<String> {
     let key = format!("KEY={key}");
     let script = format!("{PREPARE_SSHD}\n{script}");
-    json!(["/usr/bin/env", "-i", "PATH=/usr/sbin:/usr/bin:/bin", key, "/bin/sh", "-c", script])
-}
-
-/// Returns the mounts that cover `image`, and one writable bind mount.
-fn sshd_mounts(image: &HelperImage, (source, target): (&str, &str)) -> Vec<Value> {
-    let mut mounts = Vec::from_iter(image.directories.iter().map(read_only_bind));
-    mounts.extend(EMPTY_DIRECTORIES.map(|path| json!({ "Type": "tmpfs", "Target": path })));
-    mounts.push(json!({ "Type": "bind", "Source": source, "Target": target }));
-    mounts
-}
-
-fn read_only_bind(path: &&str) -> Value {
-    json!({ "Type": "bind", "Source": path, "Target": path, "ReadOnly": true })
+    let path = "PATH=/usr/sbin:/usr/bin:/bin";
+    root.command(&["/usr/bin/env", "-i", path, &key, "/bin/sh", "-c", &script])
 }
 
 #[cfg(test)]

@@ -8,9 +8,10 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     HelperError, NodeHelper,
-    specs::{self, EXIT_NO_SSHD, HelperImage, READY},
+    root::{HelperRoot, HostLayout},
+    specs::{self, EXIT_NO_SSHD, READY},
 };
-use crate::{EngineError, LogRequest, ServiceReader, node::PROGRAM_DIRECTORIES};
+use crate::{EngineError, LogRequest, ServiceReader};
 
 /// The maximum number of images that are tried for one node.
 const MAX_IMAGES: usize = 3;
@@ -22,7 +23,7 @@ const LOG_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A task whose sshd is about to listen.
 pub(super) struct StartedTask {
-    pub image: HelperImage,
+    pub root: HelperRoot,
     pub address: IpAddr,
     pub host_key: String,
 }
@@ -61,16 +62,15 @@ impl NodeHelper {
         images: Vec<String>,
         key: &str,
     ) -> Result<StartedTask, HelperError> {
-        // Swarm rejects a task whose bind source is missing, and only some hosts have `/lib64`.
-        let mut layouts: Vec<&'static [&str]> = vec![&PROGRAM_DIRECTORIES];
-        if &*self.node.arch != "x86_64" {
-            layouts.push(&PROGRAM_DIRECTORIES[..3]);
+        let layouts = HostLayout::candidates(&self.node.arch);
+        if layouts.is_empty() {
+            return Err(HelperError::UnknownArchitecture(self.node.arch.to_string()));
         }
 
         let mut error = HelperError::NoImage;
-        for name in images {
-            for directories in layouts.iter().copied() {
-                match self.try_image(HelperImage { name: name.clone(), directories }, key).await {
+        for image in images {
+            for layout in &layouts {
+                match self.try_image(HelperRoot::new(&image, *layout), key).await {
                     Err(failure @ HelperError::TaskFailed(_)) => error = failure,
                     result => return result,
                 }
@@ -80,8 +80,8 @@ impl NodeHelper {
         Err(error)
     }
 
-    async fn try_image(&self, image: HelperImage, key: &str) -> Result<StartedTask, HelperError> {
-        let spec = specs::service(&self.name, (&self.node.id, &self.socket), &image, key);
+    async fn try_image(&self, root: HelperRoot, key: &str) -> Result<StartedTask, HelperError> {
+        let spec = specs::service(&self.name, (&self.node.id, &self.socket), &root, key);
         self.swarm.create("services", &spec, None).await?;
 
         let mut status = "no task was created".to_owned();
@@ -103,7 +103,7 @@ impl NodeHelper {
                     && let Ok(host_key) = timeout(LOG_TIMEOUT, self.read_host_key(&task)).await
                     && let Some(host_key) = host_key?
                 {
-                    return Ok(StartedTask { image, address: attachment.address, host_key });
+                    return Ok(StartedTask { root, address: attachment.address, host_key });
                 }
             }
         };
