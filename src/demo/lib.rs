@@ -76,7 +76,7 @@ const INCIDENTS: &str = "incidents";
 /// The time in which all of those incidents have started.
 const INCIDENTS_LEAD_TIME: Duration = Duration::from_secs(60);
 /// The names of the scenarios.
-pub const SCENARIOS: [&str; 4] = [STORY, INCIDENTS, "calm", "stall"];
+pub const SCENARIOS: [&str; 5] = [STORY, INCIDENTS, "calm", "stall", "no-ssh"];
 
 /// Options for the embedded Swarm.
 #[derive(Clone, Debug)]

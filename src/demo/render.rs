@@ -60,7 +60,7 @@ pub(super) fn node(node: &SimNode) -> Value {
             "Hostname": node.hostname,
             "Platform": { "Architecture": "x86_64", "OS": "linux" },
             "Resources": { "NanoCPUs": node.nano_cpus, "MemoryBytes": node.memory },
-            "Engine": { "EngineVersion": node.engine, "Labels": { "skep.embedded": "true" }, "Plugins": [
+            "Engine": { "EngineVersion": node.engine, "Labels": { "skep.embedded": if node.rejects_ssh { "no-ssh" } else { "true" } }, "Plugins": [
                 { "Type": "Log", "Name": "json-file" },
                 { "Type": "Network", "Name": "overlay" },
                 { "Type": "Volume", "Name": "local" },

@@ -30,6 +30,8 @@ pub(super) struct SimNode {
     pub created: Nanos,
     pub updated: Nanos,
     pub hostname: String,
+    /// Whether skep must reach the node through the Swarm.
+    pub rejects_ssh: bool,
     pub addr: String,
     pub manager: bool,
     pub leader: bool,

@@ -52,6 +52,10 @@ pub(super) fn build_in_the_past(options: &Options, lead_time: Duration) -> Resul
             schedule_story(&mut sim);
         }
         (None, "calm") => build_shop(&mut sim),
+        (None, "no-ssh") => {
+            build_shop(&mut sim);
+            sim.nodes.values_mut().for_each(|node| node.rejects_ssh = true);
+        }
         (None, "stall") => {
             build_shop(&mut sim);
             sim.stalled_at = Some(now - 200 * SECOND);
@@ -74,6 +78,7 @@ impl Sim {
             created: self.now - 90 * DAY,
             updated: self.now - 12 * DAY,
             hostname: name.into(),
+            rejects_ssh: false,
             addr: addr.into(),
             manager,
             leader,

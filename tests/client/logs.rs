@@ -244,6 +244,16 @@ async fn demo_nodes_have_an_engine_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn demo_node_without_ssh_is_reached_only_through_the_swarm() {
+    let args = ["--demo", "no-ssh", "node", "logs", "mgr-2", "--since", "1h"];
+    let (code, _, stderr) = skep(&args).await;
+    assert!(code != 0 && stderr.contains("--via-swarm"), "{stderr}");
+
+    let (code, lines, stderr) = skep(&[&["--via-swarm"], &args[..]].concat()).await;
+    assert!(code == 0 && lines.contains("level="), "{lines}{stderr}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn context_groups_of_different_tasks_are_not_interleaved() {
     let args = ["--demo", "calm", "logs", "shop_web", "--since", "1m", "--grep", "checkout", "-C1"];
     let (code, text, stderr) = skep(&args).await;

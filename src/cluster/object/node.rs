@@ -86,6 +86,13 @@ impl Node {
         self.engine_labels.iter().any(|(key, _)| &**key == "skep.embedded")
     }
 
+    /// Returns true for a node of the embedded Swarm that simulates a host without SSH access.
+    pub fn is_embedded_without_ssh(&self) -> bool {
+        self.engine_labels
+            .iter()
+            .any(|(key, value)| (&**key, &**value) == ("skep.embedded", "no-ssh"))
+    }
+
     /// Returns true unless the node is `down`. The Docker CLI uses the same rule to decide whether
     /// a node's tasks count as running.
     pub fn is_up(&self) -> bool {

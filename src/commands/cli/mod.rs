@@ -122,7 +122,7 @@ pub struct Cli {
     pub log_level: String,
     /// Use a simulated Swarm, which needs no Docker.
     ///
-    /// The scenarios are story, incidents, calm and stall.
+    /// The scenarios are story, incidents, calm, stall and no-ssh.
     #[arg(long, value_name = "SCENARIO", num_args = 0..=1, default_missing_value = "story")]
     #[arg(global = true, help_heading = GLOBAL)]
     pub demo: Option<String>,

@@ -66,6 +66,10 @@ pub(super) async fn log_in(
         let hint = "on a real Swarm, skep connects over SSH (see 'skep help nodes')";
         return Err(NodeAccessError::new("the simulated Swarm has no machines to log in to", hint));
     }
+    if details.is_embedded_without_ssh() && swarm_route.agreed_access().is_none() {
+        let error = NodeAccessError::new("the simulated node rejects SSH", "see 'skep help nodes'");
+        return Err(with_offer(error, &swarm_route, &details));
+    }
     let route = route.map_err(|error| NodeAccessError::new(error.to_string(), hint(&settings)));
     let direct = async { log_in_directly(&settings, &route?, &manager, &details).await };
     match direct.await {
@@ -101,7 +105,7 @@ async fn log_in_via_swarm(
     swarm_route: &SwarmRoute,
     manager: (&Engine, &NodeId),
     node: &Node,
-    mut error: NodeAccessError,
+    error: NodeAccessError,
 ) -> Result<NodeConnection, NodeAccessError> {
     if let Some(access) = swarm_route.agreed_access() {
         let socket = match route_to(settings, node, manager.0).map(|route| route.endpoint) {
@@ -115,7 +119,15 @@ async fn log_in_via_swarm(
         })?;
         return identify(settings, connector, false, node).await;
     }
+    Err(with_offer(error, swarm_route, node))
+}
 
+/// Adds the advice to connect through the Swarm, if that could resolve the `error` of `node`.
+fn with_offer(
+    mut error: NodeAccessError,
+    swarm_route: &SwarmRoute,
+    node: &Node,
+) -> NodeAccessError {
     if swarm_route.is_possible() && node.availability == Availability::Active {
         error.offered_host = Some(node.hostname.to_string());
         error.hint = match ui_login_key() {
@@ -124,7 +136,7 @@ async fn log_in_via_swarm(
             None => format!("pass --via-swarm, or {}", error.hint),
         };
     }
-    Err(error)
+    error
 }
 
 /// Returns the connection over `connector`, provided that it leads to `node`.
