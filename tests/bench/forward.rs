@@ -9,15 +9,17 @@ use std::{
 
 use super::{
     forward_process::{ForwardProcess, exchange},
-    median, print_row, ratio,
+    median, print_row,
+    process::docker,
+    ratio,
 };
 use crate::support::wait_for;
 
-const MIB: u64 = 256;
+pub const MIB: u64 = 256;
 const ROUNDS: usize = 5;
 const CONNECTION_TARGET: Duration = Duration::from_millis(250);
 
-fn download(port: u16) -> Duration {
+pub fn download(port: u16) -> Duration {
     let started_at = Instant::now();
     let mut stream =
         io::BufReader::with_capacity(1 << 18, TcpStream::connect(("127.0.0.1", port)).unwrap());
@@ -31,13 +33,7 @@ pub fn against_ssh() {
         return println!("| port forward | | skipped: set SKEP_BENCH_SSH to user@manager |");
     };
     let host = format!("ssh://{destination}");
-    let docker = |line: &str, last: &[&str]| {
-        let mut command = Command::new("docker");
-        let output = command.args(["-H", &host]).args(line.split_whitespace()).args(last).output();
-        let output = output.unwrap();
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8_lossy(&output.stdout).trim().to_owned()
-    };
+    let docker = |line: &str, last: &[&str]| docker(&host, line, last);
     let node = docker("info --format {{.Swarm.NodeID}}", &[]);
     let servers = format!(
         "nc -ll -p 7001 -e cat & nc -ll -p 7000 -e busybox dd if=/dev/zero bs=1M count={MIB} \

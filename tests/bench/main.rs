@@ -22,6 +22,7 @@ mod soak;
 mod tables;
 mod traffic;
 mod usage;
+mod via_swarm;
 mod volumes;
 
 use std::{
@@ -444,6 +445,7 @@ fn main() {
         ("why-real", log_search::investigation),
         ("why-busy-real", log_search::investigation_beside_busy_log),
         ("forward-real", forward::against_ssh),
+        ("via-swarm-real", via_swarm::against_ssh),
         ("largest-builds", scale::compare_builds),
         ("outages", outages::outages),
         ("reactions", reactions::real),

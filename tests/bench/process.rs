@@ -330,3 +330,12 @@ pub fn curl(socket: &Path, paths: &[&str]) -> Duration {
     }
     started_at.elapsed()
 }
+
+/// Runs `docker` with the words of `line` and then `last`, and returns its trimmed output.
+pub fn docker(host: &str, line: &str, last: &[&str]) -> String {
+    let mut command = Command::new("docker");
+    let output = command.args(["-H", host]).args(line.split_whitespace()).args(last).output();
+    let output = output.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stdout).trim().to_owned()
+}

@@ -43,6 +43,10 @@ impl ForwardProcess {
         forward
     }
 
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
     pub fn log(&self) -> String {
         fs::read_to_string(&self.stderr).unwrap()
     }

@@ -16,6 +16,7 @@
 //! - `SKEP_SEED`: the seed of the order of the scenarios, of generated cases, and of the workload
 //!   and wiring samples. Defaults to 1.
 //! - `SKEP_JOBS`: the number of scenarios that run at once, each on another Swarm. Defaults to 3.
+//! - `SKEP_VIA_SWARM`: `1` makes the scenarios reach the nodes through the Swarm instead of over SSH.
 //! - `SKEP_BINARY`: the skep binary to test. Defaults to the one that Cargo has built.
 //! - `SKEP_CASES`: the number of differential test cases. Defaults to 30, or 300 with `full`. In
 //!   the wiring suite, it is the number of label sets, and defaults to 60, or 240 with `full`.

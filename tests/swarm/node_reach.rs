@@ -16,6 +16,10 @@ use super::{
 /// one file system.
 pub fn config(ssh: &Ssh, lab: &Lab, defaults: &str, overrides: &[(u32, &str)]) -> String {
     let mut text = format!("[nodes]\n{defaults}\n");
+    if crate::setting("SKEP_VIA_SWARM") == Some(1) {
+        // Nothing listens on this port.
+        text = text.replace("root@{addr}", "root@{addr}:1") + "via_swarm = true\n";
+    }
     for node in 1..=5 {
         let settings = overrides.iter().filter(|(n, _)| *n == node).map(|(_, setting)| *setting);
         let settings = settings.collect::<Vec<_>>().join("\n");
