@@ -55,7 +55,7 @@ impl Session {
         (node, id): (NodeId, ContainerId),
     ) -> Result<Box<Value>, String> {
         let read = async {
-            let engine = self.nodes.on_request().engine(&node).await.map_err(|e| e.reason)?;
+            let engine = self.nodes.on_request().engine(&node).await.map_err(|e| e.message())?;
             let body = engine.inspect_container(&id).await.map_err(|error| error.to_string())?;
             serde_json::from_slice(&body).map_err(|error| error.to_string())
         };

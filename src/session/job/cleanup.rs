@@ -131,7 +131,7 @@ impl CleanupRun {
 
     /// Returns the node's engine, after checking that its address still leads to that node.
     async fn verified_engine(&self, node: &NodeId) -> Result<Engine, String> {
-        let mut engine = self.engines.engine(node).await.map_err(|error| error.reason)?;
+        let mut engine = self.engines.engine(node).await.map_err(|error| error.message())?;
         let info = engine.node_info(wall_clock).await.map_err(|error| error.brief())?;
         if info.node.as_ref() != Some(node) {
             return Err(format!("{} now leads to another node", engine.endpoint()));

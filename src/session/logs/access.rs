@@ -99,7 +99,7 @@ impl LogAccess {
 
     pub(super) async fn engine(&self, node: &NodeId) -> Result<Engine, EngineError> {
         let engine = self.nodes.engine(node).await;
-        engine.map_err(|error| EngineError::NodeInaccessible { message: error.reason })
+        engine.map_err(|error| EngineError::NodeInaccessible { message: error.message() })
     }
 
     async fn open_journal(

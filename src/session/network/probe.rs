@@ -70,7 +70,7 @@ async fn probe_node(
     node: &NodeId,
 ) -> Result<ProbeOutput, String> {
     let command = approved.node_command(node).ok_or("the node has no reachable IPv4 address")?;
-    let engine = starter.nodes.engine(node).await.map_err(|error| error.reason)?;
+    let engine = starter.nodes.engine(node).await.map_err(|error| error.message())?;
     let text = engine.connector().run_on_host(&command).await?;
     match ProbeOutput::parse(&text) {
         None => Err("the host did not run the probe".into()),

@@ -294,6 +294,14 @@ impl NodeAccessError {
         self.login.is_some()
     }
 
+    /// Returns the reason, followed by the hint if the user only has to agree to another route.
+    pub(crate) fn message(self) -> String {
+        match self.offered_host {
+            Some(_) => format!("{}; {}", self.reason, self.hint),
+            None => self.reason,
+        }
+    }
+
     fn shutting_down() -> Self {
         Self::new("skep is shutting down", "restart skep")
     }

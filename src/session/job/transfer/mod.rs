@@ -194,7 +194,7 @@ impl Run<'_> {
                         Err(error) => error.brief(),
                     }
                 }
-                Err(error) => error.reason,
+                Err(error) => error.message(),
             };
         }
         bail!("{} can't be reached: {reason}", site.name)
