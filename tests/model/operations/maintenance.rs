@@ -462,7 +462,7 @@ fn operation_is_no_success_while_extra_tasks_keep_running() {
 fn scale_down_that_swarm_has_missed_is_repeated() {
     for (operation, hosts, _) in cases() {
         let case = format!("{operation:?} on {hosts}");
-        let mut swarm = Swarm::new(hosts, false);
+        let mut swarm = swarm_with(hosts, false);
         swarm.missed_scale_downs = 1;
         assert_eq!(swarm.run(swarm.plan(&operation), 100), MaintenanceStatus::Done, "{case}");
         swarm.assert_intact(hosts, &case);
