@@ -26,6 +26,7 @@ use crate::{
         error::{FAILED, USAGE, WithExitCode},
         output::{check_write, flush_stdout, print_notices},
         read_swarms::now,
+        swarm_access::swarm_access,
     },
 };
 
@@ -178,6 +179,11 @@ pub async fn run(cx: &CommandContext<'_>, args: &LogsArgs) -> Result<u8> {
             Err(_) if has_failed => break,
             Err(error) => return Err(error.into()),
         };
+        session.nodes().set_swarm_access(swarm_access(
+            &cluster,
+            &cx.history,
+            &session.swarm_name(),
+        ));
         cluster.endpoints.retain(|endpoint| endpoint != session.manager().endpoint());
         let (event, mut lines) = tokio::sync::mpsc::channel(256);
         let read = read_logs(session, all_managers.clone(), query.clone(), event);

@@ -8,7 +8,11 @@ use skep::{
         volumes::{DirectoryListing, FileKind, FileStart, ListingLimit, VolumeContent, VolumeFile},
     },
     commands::write_grant,
-    session::{Command, Event, Session, StorageEvent, Token, job::JobEvent},
+    session::{
+        Command, Event, Session, StorageEvent, Token,
+        access::{NodeAccess, NodeAccessStatus},
+        job::JobEvent,
+    },
     ui::{Effect, OpenCluster},
 };
 
@@ -31,6 +35,21 @@ fn browse(driver: Driver, hosts: &[&str]) -> Driver {
     driver.advance_secs(1);
     driver.keys("<c-o>");
     driver
+}
+
+#[test]
+fn node_that_has_failed_is_read_again_once_it_is_connected() {
+    let mut driver = Driver::new(&cluster().manager("m1").node("n2"), false);
+    driver.keys(":volumes<enter>");
+    let (call, _) = driver.streams(Session::volumes).remove(0);
+    driver.send(call.reply(StorageEvent::Volumes("id-of-n2".into(), Err("refused".into()))));
+    driver.advance_secs(1);
+    assert_eq!(driver.streams(Session::volumes).len(), 1);
+
+    let status = NodeAccessStatus { access: NodeAccess::Local, machine: None };
+    driver.send(Event::Node("id-of-n2".into(), status.into()));
+    driver.advance_secs(1);
+    assert_eq!(driver.streams(Session::volumes).len(), 2);
 }
 
 /// Returns each read that has been started, with true if it has been canceled.

@@ -19,6 +19,9 @@ pub fn config(ssh: &Ssh, lab: &Lab, defaults: &str, overrides: &[(u32, &str)]) -
     if crate::setting("SKEP_VIA_SWARM") == Some(1) {
         // Nothing listens on this port.
         text = text.replace("root@{addr}", "root@{addr}:1") + "via_swarm = true\n";
+        // A helper needs the image of some service. This one may exist already.
+        let create = "service create -d --no-resolve-image --name idle --replicas 0 lab/app:1.0";
+        lab.try_docker(1, &Vec::from_iter(create.split(' ')));
     }
     for node in 1..=5 {
         let settings = overrides.iter().filter(|(n, _)| *n == node).map(|(_, setting)| *setting);

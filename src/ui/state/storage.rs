@@ -47,6 +47,13 @@ impl<T> Listings<T> {
         nodes
     }
 
+    /// Has `node` read again at once if its last read has failed.
+    pub fn retry(&mut self, node: &NodeId) {
+        if self.by_node.get(node).is_some_and(Result::is_err) {
+            self.requested_at.remove(node);
+        }
+    }
+
     /// Describes the nodes whose objects are missing, or returns `None` if all nodes
     /// have been read.
     pub fn gap(&self, store: &Store) -> Option<String> {

@@ -27,6 +27,13 @@ impl Workspace<'_> {
         {
             return;
         }
+        if let Event::Node(node, status) = &event
+            && status.access.is_connected()
+            && !self.cluster.model.node_status(node).is_some_and(|old| old.access.is_connected())
+        {
+            self.cluster.model.storage.images.retry(node);
+            self.cluster.model.storage.volumes.retry(node);
+        }
         if let Event::Samples(batch) = &event
             && self.cluster.settings.is_demo
         {
