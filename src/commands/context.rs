@@ -52,6 +52,8 @@ pub struct CommandContext<'f> {
     pub budget: Budget,
     /// The simulated Swarm, which runs until it is dropped.
     pub demo: Option<Demo>,
+    /// Whether the nodes download images before a change stops a task.
+    pub pre_pull: bool,
     /// True if the command may offer the route through the Swarm.
     offers_swarm_route: bool,
     notices_printed: Once,
@@ -98,6 +100,9 @@ impl<'f> CommandContext<'f> {
             }
             cluster.timeline = history(file, demo.as_ref(), cluster.read_only).timeline;
         }
+        if cli.via_swarm && choice.clusters.iter().all(|cluster| cluster.read_only) {
+            choice.notices.push("--via-swarm is ignored, because the cluster is read-only".into());
+        }
         let mut configured = ConfiguredClusters::default();
         if demo.is_none() {
             let clusters = configured_clusters(file, &docker).into();
@@ -121,6 +126,7 @@ impl<'f> CommandContext<'f> {
             thresholds: file.triage.thresholds(),
             budget,
             demo,
+            pre_pull: file.rollout.pre_pull && !cli.skips_pre_pull,
             offers_swarm_route: cli.may_write() && !cli.is_unattended,
             notices_printed: Once::new(),
             _resolver: resolver,

@@ -9,7 +9,7 @@ use crate::{
     CommandContext,
     shared::{
         apply::{PlanApplier, report_unfinished},
-        args::ApplyArgs,
+        args::{ApplyArgs, ReleaseArgs},
         error::lookup_error,
     },
 };
@@ -26,11 +26,16 @@ pub struct RebalanceArgs {
     /// How the plan is applied.
     #[command(flatten)]
     pub apply: ApplyArgs,
+    /// How tasks are replaced, and how the result is printed.
+    #[command(flatten)]
+    pub release: ReleaseArgs,
 }
 
 pub async fn run(cx: &CommandContext<'_>, args: &RebalanceArgs) -> Result<u8> {
     let mut applier = PlanApplier::open(cx, args.apply.parse()?, Needs::everything()).await?;
-    Ok(applier.run(|store| request(args, store)).await?.code())
+    applier.set_format(args.release);
+    let outcome = applier.run(|store| request(args, store)).await?;
+    applier.print_result(outcome.code())
 }
 
 fn request(args: &RebalanceArgs, store: &Store) -> Result<Request> {

@@ -318,6 +318,7 @@ pub(super) async fn run(
         start_in_clusters_view: show_clusters,
         log_keys,
         thresholds,
+        pre_pull: cx.pre_pull,
         canary_duration: cx.canary_watch(),
         user: whoami(),
         working_dir: std::env::current_dir().unwrap_or_default(),

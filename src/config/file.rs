@@ -100,18 +100,20 @@ pub enum Borders {
     Plain,
 }
 
-/// Settings for canary rollouts.
+/// Settings for rollouts.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
 #[serde(default, deny_unknown_fields)]
 pub struct RolloutConfig {
-    /// How long each new task is monitored before the next task is replaced.
+    /// Whether the nodes download an image before a task stops.
+    pub pre_pull: bool,
+    /// In a canary, how long each new task is monitored before the next task is replaced.
     #[serde(deserialize_with = "super::triage::duration")]
     pub watch: std::time::Duration,
 }
 
 impl Default for RolloutConfig {
     fn default() -> Self {
-        Self { watch: std::time::Duration::from_secs(300) }
+        Self { pre_pull: true, watch: std::time::Duration::from_secs(300) }
     }
 }
 

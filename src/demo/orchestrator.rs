@@ -357,10 +357,12 @@ impl Sim {
     }
 
     fn image_behavior(&self, number: u64) -> ImageBehavior {
-        if let Some(command) = self.one_off_command(&self.tasks[&number]) {
-            return ImageBehavior::Exit(SECOND, i64::from(command == ["false"]));
+        let task = &self.tasks[&number];
+        match (self.behavior_of(&task.image, &task.template), self.one_off_command(task)) {
+            (ImageBehavior::NoImage, _) => ImageBehavior::NoImage,
+            (_, Some(command)) => ImageBehavior::Exit(SECOND, i64::from(command == ["false"])),
+            (behavior, None) => behavior,
         }
-        self.behavior_of(&self.tasks[&number].image, &self.tasks[&number].template)
     }
 
     /// Returns how a container of `image` behaves with the serialized task template `template`.

@@ -10,8 +10,8 @@ use super::{
     decode_error::DecodeError,
     error::Result,
     gate::{EngineResponse, Limits},
+    helper_names::is_helper_name,
     lists::encode_json,
-    via_swarm::is_helper_name,
     wire::decode_event,
 };
 

@@ -11,6 +11,7 @@
 //! | `lists`, `events`, `logs`, `writes` | The requests to a manager, each with its timeout |
 //! | `node`, `shell` | Requests and scripts on one node, and commands in its containers |
 //! | `via_swarm` | The temporary helpers that reach a node without SSH access |
+//! | `image_pull` | The temporary services that make nodes download an image |
 //! | `probe`, `error` | The API version, and the text of errors |
 //! | `wire` | The fields of Docker's JSON |
 //! | `gate` | The allow-list that every request passes |
@@ -32,6 +33,8 @@ mod distribution;
 mod error;
 mod events;
 mod gate;
+mod helper_names;
+mod image_pull;
 mod images;
 mod insecure_registries;
 mod json_array;
@@ -62,6 +65,7 @@ pub use gate::{
     ALLOWED_CLEANUP_REQUESTS, ALLOWED_READS, ALLOWED_SHELL_REQUESTS, ALLOWED_TRANSFER_REQUESTS,
     ALLOWED_WRITES, Traffic,
 };
+pub use image_pull::{ImagePull, PullState};
 pub use images::Image;
 pub use json_array::DecodeErrors;
 pub use lists::{FILTERED_TASKS_TIMEOUT, TaskList};

@@ -22,9 +22,9 @@ use super::{
     decode_error::DecodeError,
     error::{EngineError, Result},
     gate::{EngineResponse, Limits, bare_path},
+    helper_names::{is_helper_name, is_helper_task},
     json_array::DecodeErrors,
     parallel_task_reader::ParallelTaskReader,
-    via_swarm::{is_helper_name, is_helper_task},
     wire::{
         DecodedList, ServiceReader, decode_configs, decode_networks, decode_nodes, decode_secrets,
     },

@@ -19,7 +19,7 @@
 //! | `sampler` | CPU and memory samples, from the nodes or from Prometheus |
 //! | `reach`, `network` | Tracing a connection, and checking a network |
 //! | `stacks` | The reads that plan, export or compare a stack |
-//! | `registry` | The digests and tags of images |
+//! | `registry` | The digests and tags of images, and their download to the nodes |
 //! | `job` | Restarts, commands, copies, transfers and the files in a volume |
 //! | `forward`, `plugins` | Port forwards, and the user's plugins |
 //! | `access` | Logins to nodes, and shells in their containers |
@@ -93,7 +93,10 @@ pub use protocol::{
     ManagerStatus, Reachability, Reply, Responder, SessionEvent, Token,
 };
 pub use reach::Tracer;
-pub use registry::tags::{TagSource, list_tags};
+pub use registry::{
+    download::{DOWNLOAD_TIMEOUT, DownloadError, DownloadEvent},
+    tags::{TagSource, list_tags},
+};
 pub use sampler::SampleSources;
 pub use sessions::Sessions;
 pub use stacks::{

@@ -17,6 +17,7 @@ mod monitor;
 mod outages;
 mod process;
 mod reactions;
+mod releases;
 mod scale;
 mod soak;
 mod tables;
@@ -446,6 +447,7 @@ fn main() {
         ("why-busy-real", log_search::investigation_beside_busy_log),
         ("forward-real", forward::against_ssh),
         ("via-swarm-real", via_swarm::against_ssh),
+        ("release-real", releases::against_docker),
         ("largest-builds", scale::compare_builds),
         ("outages", outages::outages),
         ("reactions", reactions::real),

@@ -103,10 +103,17 @@ struct Swarm {
 }
 
 impl Swarm {
+    /// Returns a Swarm whose first write is that of the plan, and not that of a download.
     fn new() -> Self {
+        Self::with_pre_pull(false)
+    }
+
+    fn with_pre_pull(pre_pull: bool) -> Self {
         let (demo, dir) = serve("calm", &[]);
-        let config =
-            "no_tag_list = true\n[rollout]\nwatch = \"1s\"\n[triage]\nsite_requests = \"never\"\n";
+        let config = format!(
+            "no_tag_list = true\n[rollout]\nwatch = \"1s\"\npre_pull = {pre_pull}\n\
+             [triage]\nsite_requests = \"never\"\n"
+        );
         std::fs::create_dir(dir.path().join("skep")).unwrap();
         std::fs::write(dir.path().join("skep/config.toml"), config).unwrap();
         for tag in ["1.8", "1.9"] {
@@ -236,7 +243,9 @@ impl Swarm {
             let object = ["service", "node", "network"].map(|kind| &record[kind]);
             format!("{} {object:?} {}", record["action"], record["diff"])
         };
-        let mut writes = Vec::from_iter(records.filter(|r| r["result"] == "taken").map(describe));
+        // The nodes that need a download depend on where the simulation has placed the tasks.
+        let is_applied = |record: &Value| record["result"] == "taken" && record["helper"].is_null();
+        let mut writes = Vec::from_iter(records.filter(is_applied).map(describe));
         writes.sort();
         writes
     }
@@ -478,7 +487,8 @@ fn by_key(swarm: &Swarm, case: &Case, race: Race, (plans, should_succeed): Expec
     let started_at = Instant::now();
     loop {
         let screen = ui.screen();
-        let is_pending = screen.contains("Plan: ") || screen.contains("╭ Checking");
+        let is_pending =
+            ["Plan: ", "╭ Checking", "╭ Downloading"].iter().any(|text| screen.contains(text));
         if !is_pending && let Some(cards) = finished_cards(&screen) {
             let is_success = cards.iter().all(|symbol| "✓-".contains(*symbol));
             // The card of a conflict stays until the first event of the new plan replaces it.
@@ -501,7 +511,7 @@ fn by_key(swarm: &Swarm, case: &Case, race: Race, (plans, should_succeed): Expec
 type FrontEnd = fn(&Swarm, &Case, Race, Expected) -> bool;
 
 async fn run_with(front_end: FrontEnd, case: Case, race: Race, expected: Expected) -> Report {
-    let swarm = Swarm::new();
+    let swarm = Swarm::with_pre_pull(race == Race::None);
     let run = move || {
         (case.prepare)(&swarm);
         let _ = std::fs::remove_file(swarm.audit_file());

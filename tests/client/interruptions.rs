@@ -32,7 +32,9 @@ impl Swarm {
     fn new() -> Self {
         let (demo, home) = serve("calm", &[]);
         std::fs::write(home.path().join("password"), "tangerine-dream").unwrap();
-        std::fs::write(home.path().join("config.toml"), "[rollout]\nwatch = '1s'\n").unwrap();
+        // The tests count the writes of a plan, to which a download would add its own.
+        let config = "[rollout]\nwatch = '1s'\npre_pull = false\n";
+        std::fs::write(home.path().join("config.toml"), config).unwrap();
         Self { demo, home }
     }
 

@@ -238,7 +238,7 @@ async fn fail_each_write(line: &str, check: impl AsyncFn(&Swarm, usize)) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_drain_is_undone_or_can_be_finished_whichever_write_fails() {
-    fail_each_write("node drain --graceful node-4", async |swarm, rejected| {
+    fail_each_write("node drain --graceful node-4 --no-pre-pull", async |swarm, rejected| {
         let state = async || {
             let nodes = swarm.list("/nodes").await;
             let services = swarm.list("/services").await;

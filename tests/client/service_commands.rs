@@ -163,9 +163,23 @@ async fn completions_offer_the_names_that_fit_the_argument() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn image_that_a_node_cannot_download_changes_nothing() {
+    let (demo, _dir) = serve("calm", &[]);
+    let update = "service update -y --json --no-resolve-image --image shop/api:missing shop_api";
+    let (code, out, err) = skep_at(&host(&demo), update).await;
+    assert!(code == 1 && err.contains("can't download") && err.contains("--no-pre-pull"), "{err}");
+    assert_eq!(serde_json::from_str::<serde_json::Value>(&out).unwrap()["exit_code"], 1);
+
+    let requests = demo.requests();
+    let count = |text| requests.iter().filter(|request| request.contains(text)).count();
+    assert_eq!((count("/services/create"), count("DELETE "), count("/update")), (1, 1, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn retry_of_a_failed_update_fails_without_a_write() {
     let (demo, _dir) = serve("calm", &[]);
-    let update = "service update -y --no-resolve-image --image shop/api:missing shop_api";
+    let update =
+        "service update -y --no-pre-pull --no-resolve-image --image shop/api:missing shop_api";
     for _ in 0..2 {
         let (code, out, err) = skep_at(&host(&demo), update).await;
         assert_eq!((code, count_writes(&demo)), (1, 1), "{out}{err}");

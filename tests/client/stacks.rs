@@ -217,8 +217,18 @@ async fn failed_deploy_is_rolled_back_completely() {
             ),
         ],
     );
-    let args =
-        ["-H", &host, "stack", "deploy", "new", "-c", &second, "--yes", "--rollback-on-failure"];
+    let args = [
+        "-H",
+        &host,
+        "stack",
+        "deploy",
+        "new",
+        "-c",
+        &second,
+        "--yes",
+        "--rollback-on-failure",
+        "--no-pre-pull",
+    ];
     let (code, out, err) = skep(&args).await;
     assert!(code == 1 && err.ends_with("the rollback is complete\n"), "{out}{err}");
     for expected in ["✓ remove new_more", "✓ remove network new_back", "✓ create service new_agent"]
@@ -249,8 +259,16 @@ async fn there_is_no_drift_right_after_a_deploy() {
     for (image, code) in [("lab/app:1.0", 0), ("lab/app:1.1", 0), ("shop/web:missing", 1)] {
         let change = format!("image: {image}\n    environment");
         let file = file(dir.path(), "a.yml", &[("image: lab/app:1.0\n    environment", &change)]);
-        let (actual_code, output) =
-            skep(&["deploy", "new", "-c", &file, "--yes", "--rollback-on-failure"]).await;
+        let (actual_code, output) = skep(&[
+            "deploy",
+            "new",
+            "-c",
+            &file,
+            "--yes",
+            "--rollback-on-failure",
+            "--no-pre-pull",
+        ])
+        .await;
         assert_eq!(actual_code, Some(code), "{output}");
         let (actual_code, output) = skep(&["drift", "new"]).await;
         assert!(actual_code == Some(0) && output.contains(": no drift"), "{image}: {output}");
@@ -263,7 +281,9 @@ async fn there_is_no_drift_right_after_a_deploy() {
     assert_eq!(code, 0, "{out}{err}");
     let file =
         file(dir.path(), "a.yml", &[("app:1.0\n    environment", "app:missing\n    environment")]);
-    let (_, output) = skep(&["deploy", "new", "-c", &file, "--yes", "--rollback-on-failure"]).await;
+    let (_, output) =
+        skep(&["deploy", "new", "-c", &file, "--yes", "--rollback-on-failure", "--no-pre-pull"])
+            .await;
     assert!(output.ends_with("the rollback is complete\n"), "{output}");
     let (_, output) = skep(&["drift", "new"]).await;
     assert!(

@@ -4,12 +4,12 @@ use serde_json::json;
 use skep::{
     action::plan::{Credentials, Document, ImageFacts, ResolvedImage},
     cluster::{Manifest, Platform, RegistryError},
-    session::Session,
+    session::{DownloadError, DownloadEvent, Session},
 };
 
 use crate::{
     cluster_fixture::cluster,
-    driver::{Driver, is_write},
+    driver::{Driver, is_write, stream_of},
 };
 
 fn driver(read_only: bool) -> Driver {
@@ -72,6 +72,55 @@ fn plan_appears_once_the_image_is_resolved() {
     resolve(&mut driver);
     insta::assert_snapshot!(driver.screen(80, 24));
     driver.keys("y");
+    assert!(driver.effects.iter().any(is_write));
+}
+
+/// Opens the plan for a new image. The test reports the progress of its download.
+fn plan_with_a_download() -> Driver {
+    let mut driver = driver(false);
+    driver.holds_downloads = true;
+    driver.keys("2/shop_api<enter>u<c-u>shop/api:1.9<enter>");
+    driver.respond_with_documents(vec![document()]);
+    resolve(&mut driver);
+    driver
+}
+
+fn finish_download(driver: &mut Driver, result: Result<(), DownloadError>) {
+    let download = driver.effects.iter().find_map(|e| stream_of(e, Session::download_images));
+    let event = download.unwrap().0.reply(DownloadEvent::Finished(result));
+    driver.send(event);
+}
+
+#[test]
+fn write_waits_for_the_download() {
+    let mut driver = plan_with_a_download();
+    driver.keys("y");
+    assert!(!driver.effects.iter().any(is_write));
+    insta::assert_snapshot!(driver.screen(80, 24));
+    finish_download(&mut driver, Ok(()));
+    assert!(driver.effects.iter().any(is_write));
+}
+
+#[test]
+fn failed_or_canceled_download_writes_nothing() {
+    let mut driver = plan_with_a_download();
+    driver.keys("y");
+    let reason = RegistryError::NotFound.to_string();
+    let error = DownloadError::Failed { image: "shop/api:1.9".into(), nodes: "m1".into(), reason };
+    finish_download(&mut driver, Err(error));
+    assert!(!driver.effects.iter().any(is_write));
+    insta::assert_snapshot!(driver.screen(80, 24));
+
+    let mut driver = plan_with_a_download();
+    driver.keys("y<esc>");
+    finish_download(&mut driver, Ok(()));
+    assert!(!driver.effects.iter().any(is_write));
+}
+
+#[test]
+fn key_in_the_plan_skips_the_download() {
+    let mut driver = plan_with_a_download();
+    driver.keys("<c-w>y");
     assert!(driver.effects.iter().any(is_write));
 }
 

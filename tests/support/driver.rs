@@ -14,7 +14,10 @@ use skep::{
         Delta, RegistryError, Timestamp, grant::ClusterNo, hosts::NodeFacts, spec::SpecVersion,
     },
     commands::{cleanup_grant, shell_grant, write_grant},
-    session::{Command, ConnectionStatus, Event, Generation, Responder, Session, SessionEvent},
+    session::{
+        Command, ConnectionStatus, DownloadEvent, Event, Generation, Responder, Session,
+        SessionEvent,
+    },
     ui::{App, Effect, Msg, OpenCluster, StartupOptions, draw},
 };
 
@@ -60,6 +63,8 @@ pub struct Driver {
     pub node_facts: NodeFacts,
     /// True if the test responds to the read after a confirmation. Otherwise, nothing has changed.
     pub holds_refreshes: bool,
+    /// True if the test reports the progress of downloads. Otherwise, they succeed at once.
+    pub holds_downloads: bool,
 }
 
 impl Driver {
@@ -103,6 +108,7 @@ impl Driver {
             effects: Vec::new(),
             has_registry: false,
             holds_refreshes: false,
+            holds_downloads: false,
             node_facts: NodeFacts::default(),
         }
     }
@@ -159,6 +165,10 @@ impl Driver {
             responder.reply(Ok(()))
         } else if let Some((responder, _)) = call_of(effect, Session::node_facts) {
             responder.reply(self.node_facts.clone())
+        } else if let Some((responder, _)) = stream_of(effect, Session::download_images)
+            && !self.holds_downloads
+        {
+            responder.reply(DownloadEvent::Finished(Ok(())))
         } else if let Some((responder, image)) = call_of(effect, Session::resolve_image)
             && !self.has_registry
         {

@@ -148,6 +148,8 @@ impl HeadlessUi {
         let opening = StartupOptions {
             user,
             working_dir,
+            // These sessions have no shell grant, which the temporary services need.
+            pre_pull: false,
             thresholds,
             hides_preview: true,
             ..StartupOptions::default()

@@ -39,6 +39,7 @@ mod compose;
 mod containers;
 mod crashes;
 mod differential;
+mod downloads;
 mod drain_restarts;
 mod drift_override;
 mod form;

@@ -1,7 +1,7 @@
 //! The list of scenarios. Each creates the services that it needs, so their order doesn't matter.
 
 use super::{
-    basics, calm, causes, chains, cleanup, compose, containers, crashes, differential,
+    basics, calm, causes, chains, cleanup, compose, containers, crashes, differential, downloads,
     drain_restarts, drift_override, form, forward, host_tools, hostile, hosts, lab::Lab,
     log_search, logins, logs, losses, maintenance, monitor, networks, node_reach, nodes, notation,
     objects, plans, production, proxy, quorum, reach, registry, releases, rollouts, rotation, sent,
@@ -69,6 +69,10 @@ pub const REGULAR: &[Scenario] = &[
     shared(
         "disks: prunes pulled images and the build cache, and finds a large log",
         cleanup::finds_and_frees_disk_space,
+    ),
+    shared(
+        "downloads: nothing stops before the nodes have the image",
+        downloads::nothing_stops_before_the_nodes_have_the_image,
     ),
     shared("endpoints: each kind of failure has its own message", basics::reports_endpoint_errors),
     shared("escape sequences in labels and logs are sanitized", basics::sanitizes_labels_and_logs),

@@ -97,6 +97,9 @@ pub fn rolls_back_missing_image(lab: &Lab) {
     tui.select_service("web");
     set_image(&mut tui, "lab/app:9.9-missing");
     tui.wait_for_text(SHORT_TIMEOUT, "type \"web\" to confirm");
+    // Without the download, the missing image shows only after a task has stopped.
+    tui.keys("\x17");
+    tui.wait_for_text(SHORT_TIMEOUT, "download first");
     tui.keys("web\r");
     let rejected = "image lab/app:9.9-missing not found";
     let retried = "can't reach the registry";

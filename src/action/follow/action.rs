@@ -1,12 +1,13 @@
 //! Tracks one write to one object.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use skep_cluster::{AuditResult, Service, ServiceId, Store, TaskId, Timestamp};
 
 use super::{
     Phase, Readings, ResolvedOutcome, Rollout,
     canary::{CanaryUndo, step_of_running_canary},
+    downtime::{Downtime, DowntimeMeter},
     node::{NodeProgress, Unready},
     unknown_outcome::{NOT_APPLIED_DETAIL, Resolution},
 };
@@ -39,6 +40,7 @@ pub struct ActionTracker {
     /// The version that the write produced, once the write is known to be applied.
     written_version: Option<u64>,
     progress: Progress,
+    meter: DowntimeMeter,
     /// The outcome of a write that was recorded as unknown, until the caller takes it.
     resolved_outcome: Option<ResolvedOutcome>,
 }
@@ -80,6 +82,7 @@ impl ActionTracker {
             step: Box::new(step.clone()),
             written_version: None,
             progress,
+            meter: DowntimeMeter::new(now),
             resolved_outcome: None,
         }
     }
@@ -137,6 +140,11 @@ impl ActionTracker {
         {
             self.phase = Phase::Failed(format!("not applied ({reason})"));
             self.resolve(AuditResult::NotApplied, NOT_APPLIED_DETAIL.into(), None);
+        }
+        if !self.is_finished() {
+            for service in Vec::from_iter(self.services().cloned()) {
+                self.meter.observe(&service, store);
+            }
         }
         let Some(version) = self.written_version else { return };
         if !self.find_created_service(version, store, now) {
@@ -313,6 +321,23 @@ impl ActionTracker {
             Progress::Service { rollout, .. } => rollout.note.as_deref(),
             Progress::Node(node) => node.shortfall.as_deref().or(node.replacements.as_deref()),
             Progress::Immediate => None,
+        }
+    }
+
+    /// Returns the downtime of each service whose tasks the action has replaced. A rollout that was
+    /// started elsewhere has none, because its start was not observed.
+    pub fn downtimes(&self) -> Vec<(Arc<str>, Downtime)> {
+        if self.is_adopted || !self.was_applied() { Vec::new() } else { self.meter.results() }
+    }
+
+    /// Describes [`Self::downtimes`] once the action has ended.
+    pub fn downtime_summary(&self) -> Option<String> {
+        if !self.is_finished() {
+            return None;
+        }
+        match self.target {
+            Target::Node(_) => Downtime::summarize(self.downtimes()),
+            _ => self.downtimes().first().map(|(_, downtime)| downtime.to_string()),
         }
     }
 

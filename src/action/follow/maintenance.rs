@@ -6,6 +6,7 @@
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
+    sync::Arc,
     time::Duration,
 };
 
@@ -17,6 +18,7 @@ use skep_cluster::{
     spec::same_spec,
 };
 
+use super::downtime::{Downtime, DowntimeMeter};
 use crate::plan::{
     Approved, Document, MaintenanceWrite, Outcome, Plan, Step, Target,
     maintenance::{ApprovedMaintenance, Direction, Failure, Goal, Maintenance, Next, ServiceState},
@@ -76,6 +78,7 @@ pub struct MaintenanceTracker {
     expected_specs: HashMap<ServiceId, Value>,
     /// The number of tasks of each service that were predicted to find no other node.
     stranded: Option<HashMap<ServiceId, u64>>,
+    meter: DowntimeMeter,
     is_predicted: bool,
     has_drained: bool,
     /// Since when the writes have been done and the running counts have not been changing.
@@ -112,6 +115,7 @@ impl MaintenanceTracker {
             affected: BTreeSet::new(),
             expected_specs: HashMap::new(),
             stranded: None,
+            meter: DowntimeMeter::new(now),
             is_predicted: false,
             has_drained: false,
             settled_at: None,
@@ -160,6 +164,11 @@ impl MaintenanceTracker {
             replicated.map(|service| ServiceState::of(service, store)).collect();
         states.shared_sort_by(|a, b| a.name.cmp(&b.name));
         states
+    }
+
+    /// Returns the downtime of each service whose tasks have moved.
+    pub fn downtimes(&self) -> Vec<(Arc<str>, Downtime)> {
+        self.meter.results()
     }
 
     /// Starts undoing the operation. Gives up if that is impossible or has already been tried.
@@ -297,6 +306,9 @@ impl MaintenanceTracker {
             return None;
         }
         self.adopt_progress(store);
+        for service in &self.affected {
+            self.meter.observe(service, store);
+        }
         self.stranded.get_or_insert_with(|| stranded_tasks(&self.goal, store));
         let is_overdue = self.progressed_at.age(now) >= self.timeout;
         match self.next(store, now) {

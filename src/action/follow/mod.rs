@@ -7,6 +7,7 @@
 mod action;
 mod canary;
 mod diagnosis;
+mod downtime;
 mod goal;
 mod maintenance;
 mod node;
@@ -21,6 +22,7 @@ mod verify;
 
 pub use action::ActionTracker;
 pub use canary::{CanaryStatus, NextStep};
+pub use downtime::{Downtime, Precision};
 pub use goal::Removal;
 pub use maintenance::{MaintenanceStatus, MaintenanceTracker};
 pub use node::Unready;

@@ -11,6 +11,7 @@ use skep_base::text::name_list;
 use super::{DataLookups, MountedVolume, PathFacts, StoppingTask, StoredImage, reference_key};
 use crate::{
     NodeId, Platform, Store, Task,
+    scheduling::Replacement,
     volumes::{NodeSurvey, SurveyQuery, VolumeCopy},
     wiring::{SocketCheck, SocketQuery},
 };
@@ -42,6 +43,8 @@ pub struct NodeQuery {
     pub attributes: BTreeSet<NodeId>,
     /// The tasks whose listening sockets are read.
     pub sockets: Vec<SocketQuery>,
+    /// The tasks whose replacements need their image. It is downloaded after the confirmation.
+    pub replacements: Vec<Replacement>,
 }
 
 /// Where an image is needed, and where it runs now.
@@ -134,6 +137,7 @@ impl NodeQuery {
         self.required.extend(other.required);
         self.nodes.extend(other.nodes);
         self.sockets.extend(other.sockets);
+        self.replacements.extend(other.replacements);
         self.unknown_data.extend(other.unknown_data);
         self.stopping.extend(other.stopping);
         self.attributes.extend(other.attributes);

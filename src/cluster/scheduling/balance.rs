@@ -8,7 +8,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
 
@@ -16,12 +16,15 @@ use serde_json::Value;
 use skep_base::sort::SharedSort;
 
 use super::{
-    conflicts_with_port, host_bindings, is_available, is_eligible, replica_limit, supports_platform,
+    Replacement, conflicts_with_port, host_bindings, is_available, is_eligible, replica_limit,
+    supports_platform,
 };
 use crate::{Node, NodeId, Port, Resources, Service, Store, spec::items};
 
 /// The number of spread preferences that are considered.
 const MAX_PREFERENCES: usize = 8;
+/// The number of equally empty nodes that count as likely targets of one task.
+const MAX_TIED_NODES: usize = 8;
 
 /// The result of rebalancing one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -136,6 +139,23 @@ impl Spread {
             [from, to].map(|n| spread.counts[n] + spread.others[n]).into_iter().max()
         };
         ((after.imbalance(), load(&after)) < (self.imbalance(), load(self))).then_some(after)
+    }
+
+    /// Returns the emptiest nodes that have room, if `slack` other tasks make no difference.
+    fn tied_for_next_task(&self, slack: u64) -> Vec<usize> {
+        let totals = self.branch_totals();
+        let with_room = (0..self.counts.len()).filter(|node| self.has_room(*node));
+        let mut ranked = Vec::from_iter(with_room.map(|node| (self.fullness(&totals, node), node)));
+        ranked.shared_sort();
+        ranked.truncate(MAX_TIED_NODES);
+
+        let Some(((path, count, others), _)) = ranked.first().cloned() else { return Vec::new() };
+        let limit = (path, count, others + slack);
+        ranked
+            .into_iter()
+            .filter(|(fullness, _)| *fullness <= limit)
+            .map(|(_, node)| node)
+            .collect()
     }
 
     /// Scales up by one. Returns false if the new task does not fit.
@@ -296,6 +316,41 @@ impl<'s> Balancer<'s> {
         let placed = (0..moves.saturating_mul(2)).take_while(|_| spread.add_task()).count() as u64;
         (moves..placed).for_each(|_| spread.remove_task());
         before.counts.iter().zip(spread.counts).map(|(from, to)| from.saturating_sub(to)).sum()
+    }
+
+    /// Returns the `candidates` that the scheduler may choose for the tasks of `replacement`. Loads
+    /// that differ by up to `slack` tasks count as equal.
+    pub(super) fn preferred_nodes(
+        &self,
+        replacement: &Replacement,
+        candidates: &BTreeSet<NodeId>,
+        slack: u64,
+    ) -> BTreeSet<NodeId> {
+        let mut spread = self.spread(&replacement.service);
+        for (load, limit) in self.loads.iter().zip(&mut spread.limits) {
+            if !candidates.contains(&load.node.id) {
+                *limit = 0;
+            }
+        }
+
+        let mut preferred = BTreeSet::new();
+        for node in replacement.from.iter().take(candidates.len()) {
+            let Some(old) = self.loads.iter().position(|load| load.node.id == *node) else {
+                continue;
+            };
+            let stop =
+                |spread: &mut Spread| spread.counts[old] = spread.counts[old].saturating_sub(1);
+            if !replacement.starts_first {
+                stop(&mut spread);
+            }
+            let tied = spread.tied_for_next_task(slack);
+            preferred.extend(tied.into_iter().map(|index| self.loads[index].node.id.clone()));
+            spread.add_task();
+            if replacement.starts_first {
+                stop(&mut spread);
+            }
+        }
+        preferred
     }
 
     fn changes(&self, moves: u64, before: Spread, after: Spread) -> Rebalancing {

@@ -9,6 +9,7 @@ mod local_data;
 mod paused_nodes;
 mod placement;
 mod redundancy;
+mod replacement;
 mod restart;
 mod scale_down;
 mod start_first;
@@ -30,6 +31,7 @@ pub use placement::{
     replica_limit, supports_platform, unmet_constraint,
 };
 pub use redundancy::{NodeLossImpact, services_at_risk, services_at_risk_on, worst_node_loss};
+pub use replacement::{Replacement, likely_nodes};
 pub use restart::{NoRestart, no_restart, no_restart_after_exit};
 pub use scale_down::{
     Slots, has_surplus_slots, is_safe_to_scale_down, occupied_slots, stopped_by_scaling,

@@ -64,6 +64,11 @@ impl Store {
         Self { on_demand: Some(OnDemand::default()), ..Self::default() }
     }
 
+    /// Returns true if reading any task needs no further request.
+    pub fn has_all_tasks(&self) -> bool {
+        self.on_demand.as_ref().is_none_or(|on_demand| on_demand.loaded.is_all)
+    }
+
     /// Returns the tasks that were read since the last call, although they were not loaded. Every
     /// result that was computed from the store in that time is invalid unless this is empty.
     #[must_use]

@@ -84,6 +84,9 @@ pub struct Cli {
     /// True if the subcommand has --yes or --dry-run, so that the user expects no plan to confirm.
     #[arg(skip)]
     pub(crate) is_unattended: bool,
+    /// True if the subcommand has `--no-pre-pull`.
+    #[arg(skip)]
+    pub(crate) skips_pre_pull: bool,
     /// Show the values of variables in redirected output, JSON and reports, as on a screen
     #[arg(long, global = true, help_heading = GLOBAL)]
     pub reveal: bool,
@@ -287,6 +290,7 @@ impl Cli {
         }
         let is_set = |flag| matches!(innermost.try_get_one(flag), Ok(Some(true)));
         cli.is_unattended = is_set("yes") || is_set("dry_run");
+        cli.skips_pre_pull = is_set("no_pre_pull");
         Ok(cli)
     }
 }

@@ -19,7 +19,7 @@ use crate::{
     CommandContext,
     shared::{
         apply::{ApplyOutcome, PlanApplier, report_unfinished},
-        args::ApplyArgs,
+        args::{ApplyArgs, ReleaseArgs},
         error::lookup_error,
         output::print_notices,
     },
@@ -39,6 +39,9 @@ pub enum NodeCommand {
         /// How the plan is applied.
         #[command(flatten)]
         apply: ApplyArgs,
+        /// How tasks are replaced, and how the result is printed.
+        #[command(flatten)]
+        release: ReleaseArgs,
     },
     /// Let a node accept tasks again and wait until it is ready, or undo an interrupted drain
     Activate {
@@ -57,19 +60,21 @@ pub enum NodeCommand {
 }
 
 pub async fn run(cx: &CommandContext<'_>, command: &NodeCommand) -> Result<u8> {
-    let outcome = match command {
-        NodeCommand::Logs(args) => return logs::run(cx, args).await,
-        NodeCommand::Drain { name, graceful, apply } => {
+    match command {
+        NodeCommand::Logs(args) => logs::run(cx, args).await,
+        NodeCommand::Drain { name, graceful, apply, release } => {
             let mut applier = PlanApplier::open(cx, apply.parse()?, Needs::everything()).await?;
-            drain(&mut applier, name, *graceful).await?
+            applier.set_format(*release);
+            let outcome = drain(&mut applier, name, *graceful).await?;
+            applier.print_result(outcome.code())
         }
         NodeCommand::Activate { name, detach, apply } => {
             let mut options = apply.parse()?;
             options.wait.detach = *detach;
-            activate(&mut PlanApplier::open(cx, options, Needs::specs()).await?, name).await?
+            let mut applier = PlanApplier::open(cx, options, Needs::specs()).await?;
+            Ok(activate(&mut applier, name).await?.code())
         }
-    };
-    Ok(outcome.code())
+    }
 }
 
 /// Resolves a hostname or an ID. A removed node is found if its drain is unfinished.

@@ -124,6 +124,9 @@ pub struct MoveArgs {
     /// Return the service of an interrupted move to its old node
     #[arg(long, conflicts_with = "to")]
     pub undo: bool,
+    /// Don't download the image to the node before the service stops
+    #[arg(long)]
+    pub no_pre_pull: bool,
     /// How the plan is confirmed.
     #[command(flatten)]
     pub confirm: ConfirmArgs,

@@ -15,7 +15,7 @@ use crate::{
     CommandContext,
     shared::{
         apply::{ApplyOutcome, PlanApplier},
-        args::{ApplyArgs, allow_explicit_bool, check_detach, parse_verify_duration},
+        args::{ApplyArgs, ReleaseArgs, allow_explicit_bool, check_detach, parse_verify_duration},
         error::{FAILED, USAGE, WithExitCode},
         output::print_notices,
     },
@@ -70,6 +70,9 @@ pub struct UpdateArgs {
     /// How the plan is applied.
     #[command(flatten)]
     pub rollout: RolloutArgs,
+    /// How tasks are replaced, and how the result is printed.
+    #[command(flatten)]
+    pub release: ReleaseArgs,
     /// The changes to the spec.
     #[command(flatten)]
     pub flags: SpecFlags,
@@ -137,6 +140,7 @@ pub(super) async fn update(cx: &CommandContext<'_>, args: &UpdateArgs) -> Result
     }
     let canary = args.canary.then(|| cx.canary_watch());
     let mut applier = open(cx, &args.rollout, std::slice::from_ref(&args.service)).await?;
+    applier.set_format(args.release);
     applier.wait.per_task = canary.unwrap_or_default();
     applier.prepare_verification(args.verify);
     let registry = registry_use(args, applier.reviewer.fail_on);
@@ -152,10 +156,12 @@ pub(super) async fn update(cx: &CommandContext<'_>, args: &UpdateArgs) -> Result
 
     if args.rollback_on_failure && matches!(outcome, Ok(ApplyOutcome::Failed)) {
         applier.print_failed_logs().await;
-        return roll_back_failed_update(&mut applier).await;
+        let code = roll_back_failed_update(&mut applier).await?;
+        return applier.print_result(code);
     }
     let outcome = restore_policy(&mut applier, outcome, &args.service).await?;
-    Ok(finish(&mut applier, outcome).await)
+    let code = finish(&mut applier, outcome).await;
+    applier.print_result(code)
 }
 
 /// Returns how the flags of an update ask for the registry to be used.

@@ -40,6 +40,17 @@ pub struct ApplyArgs {
     pub timeout: String,
 }
 
+/// The options of the commands that replace tasks.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub struct ReleaseArgs {
+    /// Don't download images to the nodes before the first task stops
+    #[arg(long)]
+    pub no_pre_pull: bool,
+    /// Print the result and the downtime as JSON, and everything else to standard error
+    #[arg(long)]
+    pub json: bool,
+}
+
 /// The values of `--format`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {

@@ -19,7 +19,8 @@ use crate::{
     CommandContext,
     shared::{
         apply::{ApplyOptions, ApplyOutcome, PlanApplier},
-        args::{ConfirmArgs, check_detach, parse_timeout, parse_verify_duration},
+        args::{ConfirmArgs, ReleaseArgs, check_detach, parse_timeout, parse_verify_duration},
+        error::FAILED,
         output::{print_error, print_notices},
     },
 };
@@ -50,6 +51,9 @@ pub struct DeployArgs {
     /// How long to wait for convergence after the last write, such as 90s, 15m or 2h
     #[arg(long, value_name = "TIME", default_value = "15m")]
     pub timeout: String,
+    /// How tasks are replaced, and how the result is printed.
+    #[command(flatten)]
+    pub release: ReleaseArgs,
 }
 
 /// Plans, confirms, applies and follows a deploy. Returns the exit code.
@@ -75,12 +79,15 @@ pub(super) async fn run(
     };
     let apply = ApplyOptions { confirm: options.confirm, wait, is_quiet: options.quiet };
     let mut applier = PlanApplier::open(cx, apply, Needs::specs()).await?;
+    applier.set_format(options.release);
     applier.prepare_verification(options.verify);
     let result = applier.run(|_| Ok(Request::Stack(deploy))).await;
     let kept_builds = services_with_kept_build(&applier);
     let difference = applier.applied_plan().and_then(StackPlan::remaining_difference);
     let is_incomplete = applier.applied_plan().is_some_and(|plan| plan.unmet().next().is_some());
     let code = finish(&mut applier, result, &files.name, options).await?;
+    let fails_below = code == 0 && (is_incomplete || !kept_builds.is_empty());
+    applier.print_result(if fails_below { FAILED } else { code })?;
     if code == 0 && is_incomplete {
         bail!("the deploy is incomplete. {}", difference.unwrap_or_default());
     }

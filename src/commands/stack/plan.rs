@@ -1,6 +1,6 @@
 //! `skep stack plan`, and the arguments that determine the plan of a deploy.
 
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
 use anyhow::{Result, bail};
 use skep_action::plan::{PlanOutline, StackPlan};
@@ -97,9 +97,9 @@ async fn plan(cx: &CommandContext<'_>, files: &StackFiles) -> Result<(PlanOutlin
     let request = Request::Stack(files.options(cx, SecretCheck::Hashes).await?);
     let mut session = cx.open_for_plan(Needs::specs()).await?;
     let mut operation = session.new_operation(&request, Attendance::Unattended).await?;
-    let options = ReadOptions { timeout: Duration::ZERO, is_persistent: false };
+    operation.set_pre_pull(cx.pre_pull);
     while matches!(operation.state(), State::Reading(_)) {
-        session.serve(&mut operation, &options).await;
+        session.serve(&mut operation, &ReadOptions::default(), &mut drop).await;
         print_notices(&operation.take_notices());
     }
 

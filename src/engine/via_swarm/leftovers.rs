@@ -6,11 +6,8 @@ use serde_json::Value;
 use skep_cluster::Timestamp;
 use tokio::time::{Instant, sleep};
 
-use super::{
-    NodeHelper,
-    specs::{LABEL, is_helper_name},
-};
-use crate::{EngineError, Result};
+use super::{NodeHelper, specs::LABEL};
+use crate::{EngineError, Result, helper_names::is_helper_name};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a network may stay in use after its tasks have been removed.

@@ -24,11 +24,11 @@ use skep_cluster::{
 };
 use tokio::{sync::oneshot, time::timeout};
 
-pub(crate) use self::specs::{is_helper_name, is_helper_task};
 use self::{relay::Relay, root::HelperRoot};
 use crate::{
     Engine, EngineError,
     connect::{Connector, OneTimeKey, SshError, SshTarget},
+    helper_names::{ACCESS_MOUNT, ACCESS_PREFIX, new_name},
 };
 
 /// How long the manager may take to reach the helper over the overlay network.
@@ -39,7 +39,7 @@ const OVERLAY_TIMEOUT: Duration = Duration::from_secs(15);
 pub enum HelperError {
     #[error("the node is down")]
     NodeDown,
-    #[error("the node's availability is {}, so it starts no task", .0.as_str())]
+    #[error("the node's availability is {}, so it starts no task. Activate it first", .0.as_str())]
     NodeInactive(Availability),
     #[error("the manager's availability is {}, so it can't join an overlay network", .0.as_str())]
     ManagerInactive(Availability),
@@ -107,7 +107,7 @@ impl NodeHelper {
 
         let manager = manager.without_overall_timeout();
         Ok(Self {
-            name: specs::new_name(),
+            name: new_name(ACCESS_PREFIX),
             node,
             socket: socket.unwrap_or("/var/run/docker.sock").to_owned(),
             swarm: manager.for_writing(write),
@@ -169,7 +169,7 @@ impl NodeHelper {
             user: Some("root".into()),
             host: format!("{host}.via-swarm"),
             port: None,
-            socket: Some(specs::SOCKET.into()),
+            socket: Some(ACCESS_MOUNT.into()),
             sudo: false,
         }
     }

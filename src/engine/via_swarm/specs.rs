@@ -9,36 +9,19 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use skep_cluster::{NodeId, Task};
+use skep_cluster::NodeId;
 
 use super::root::{HelperRoot, read_only_bind};
+use crate::helper_names::ACCESS_MOUNT;
 
 /// The label of a helper's objects.
 pub(super) const LABEL: &str = "skep.access";
-/// The path at which a helper's task has the engine's socket.
-pub(super) const SOCKET: &str = "/run/skep-access.sock";
 /// Starts the line with which a script reports that it is ready. A host key may follow.
 pub(super) const READY: &str = "@ready";
 /// The exit code of `prepare_sshd.sh` if the host has no sshd.
 pub(super) const EXIT_NO_SSHD: i64 = 3;
 
-const NAME_PREFIX: &str = "skep-access-";
-const NAME_DIGITS: usize = 16;
 const PREPARE_SSHD: &str = include_str!("prepare_sshd.sh");
-
-pub(super) fn new_name() -> String {
-    format!("{NAME_PREFIX}{:0NAME_DIGITS$x}", fastrand::u64(..))
-}
-
-/// Returns true for the name of a helper's network or service.
-pub(crate) fn is_helper_name(name: &str) -> bool {
-    let is_random = |rest: &str| rest.len() == NAME_DIGITS && u64::from_str_radix(rest, 16).is_ok();
-    name.strip_prefix(NAME_PREFIX).is_some_and(is_random)
-}
-
-pub(crate) fn is_helper_task(task: &Task) -> bool {
-    task.spec.mounts.iter().any(|mount| mount.target.ends_with(SOCKET))
-}
 
 pub(super) fn network(name: &str) -> Value {
     json!({
@@ -88,7 +71,7 @@ pub(super) fn service(
                 "StopSignal": "SIGKILL",
                 "Healthcheck": { "Test": ["NONE"] },
                 "Privileges": { "SELinuxContext": { "Disable": true } },
-                "Mounts": root.mounts(&[(socket, SOCKET), ("/dev/null", "/dev/null"), ("/dev/urandom", "/dev/urandom")]),
+                "Mounts": root.mounts(&[(socket, ACCESS_MOUNT), ("/dev/null", "/dev/null"), ("/dev/urandom", "/dev/urandom")]),
             },
             "Networks": [{ "Target": name }],
             "Placement": { "Constraints": [format!("node.id=={node}")] },
@@ -154,17 +137,4 @@ fn sshd_command(root: &HelperRoot, script: &str, key: &str) -> Vec<String> {
     let script = format!("{PREPARE_SSHD}\n{script}");
     let path = "PATH=/usr/sbin:/usr/bin:/bin";
     root.command(&["/usr/bin/env", "-i", path, &key, "/bin/sh", "-c", &script])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_generated_names_belong_to_helpers() {
-        assert!(is_helper_name(&new_name()));
-        for name in ["skep-access-", "skep-access-proxy", "skep-access-control-service1", "web"] {
-            assert!(!is_helper_name(name), "{name}");
-        }
-    }
 }

@@ -5,13 +5,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use skep_action::plan::{Document, Target};
+use futures_util::StreamExt;
+use skep_action::plan::{Approved, Document, DownloadPlan, Target};
 use skep_base::backoff::Backoff;
 use skep_cluster::{Delta, ServiceId, Store, TaskScope, grant::ClusterNo, hosts::NodeQuery};
 
 use super::{DirectSession, LoadError};
 use crate::{
-    Needs, ServiceNeed,
+    DOWNLOAD_TIMEOUT, DownloadError, DownloadEvent, Needs, ServiceNeed,
     lifecycle::{Attendance, Operation, Read, Reading, Request, State},
     registry::read_login,
 };
@@ -29,6 +30,14 @@ pub struct ReadOptions {
     pub timeout: Duration,
     /// Repeat every read that fails, because giving up would leave a failed change in place.
     pub is_persistent: bool,
+    /// How long the nodes may take to download the images of a confirmed plan.
+    pub download_timeout: Duration,
+}
+
+impl Default for ReadOptions {
+    fn default() -> Self {
+        Self { timeout: Duration::ZERO, is_persistent: false, download_timeout: DOWNLOAD_TIMEOUT }
+    }
 }
 
 impl DirectSession {
@@ -48,14 +57,21 @@ impl DirectSession {
     }
 
     /// Performs the read that `operation` waits for, and continues the operation with its result.
-    pub async fn serve(&mut self, operation: &mut Operation, options: &ReadOptions) {
+    /// `report` receives the progress of a download.
+    pub async fn serve(
+        &mut self,
+        operation: &mut Operation,
+        options: &ReadOptions,
+        report: &mut dyn FnMut(DownloadEvent),
+    ) {
         let State::Reading(read) = operation.state().clone() else { return };
         // A confirmed plan outlasts a short outage of its manager.
-        let is_persistent = options.is_persistent || matches!(read, Read::Cluster);
+        let is_persistent =
+            options.is_persistent || matches!(read, Read::Cluster | Read::Downloads(_));
         let retry_time = if is_persistent { options.timeout } else { Duration::ZERO };
 
         let attempt = async |session: &mut Self| {
-            let reading = Box::pin(session.read(&read, operation)).await?;
+            let reading = Box::pin(session.read(&read, operation, options, report)).await?;
             let provide = |store: &Store| {
                 let mut continued = operation.clone();
                 continued.provide(reading.clone(), store.into());
@@ -96,7 +112,13 @@ impl DirectSession {
         result
     }
 
-    async fn read(&mut self, read: &Read, operation: &Operation) -> Result<Reading, String> {
+    async fn read(
+        &mut self,
+        read: &Read,
+        operation: &Operation,
+        options: &ReadOptions,
+        report: &mut dyn FnMut(DownloadEvent),
+    ) -> Result<Reading, String> {
         Ok(match read {
             Read::Cluster => {
                 self.refresh(|store| operation.subjects(store)).await.map_err(|e| e.to_string())?;
@@ -129,7 +151,30 @@ impl DirectSession {
                 self.read_node_facts(query).await;
                 Reading::NodeFacts
             }
+            Read::Downloads(approved) => {
+                match self.download(approved.clone(), options.download_timeout, report).await {
+                    // The download starts again over another connection.
+                    Err(error @ DownloadError::Disconnected(_)) => return Err(error.to_string()),
+                    result => Reading::Downloads(result),
+                }
+            }
         })
+    }
+
+    async fn download(
+        &self,
+        approved: Approved<DownloadPlan>,
+        timeout: Duration,
+        report: &mut dyn FnMut(DownloadEvent),
+    ) -> Result<(), DownloadError> {
+        let mut events = std::pin::pin!(self.handle().download_images((approved, timeout)));
+        while let Some(event) = events.next().await {
+            match event {
+                DownloadEvent::Finished(result) => return result,
+                event => report(event),
+            }
+        }
+        Err(DownloadError::Disconnected("skep is shutting down".into()))
     }
 
     /// Returns the documents of `targets`. Those of services come from the list, which has just

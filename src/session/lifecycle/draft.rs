@@ -1,12 +1,18 @@
 //! A request together with what has been read for it, from which its plan is built.
 
-use skep_action::plan::{Document, maintenance::MaintenanceRequest, task::TaskPlan};
+use skep_action::plan::{
+    Document,
+    maintenance::MaintenanceRequest,
+    task::{TaskPlan, TaskRequest},
+    transfer::TransferRequest,
+};
 use skep_cluster::{Store, grant::ClusterNo, hosts::NodeQuery};
 
 use super::{
     Adjustment, Attendance, JobRequest, OperationError, Proposal, Read, Reading, Request,
     Situation, change::ChangeDraft, stack::StackDraft,
 };
+use crate::StackRequest;
 
 #[derive(Clone, Debug)]
 pub(super) enum Draft {
@@ -40,6 +46,18 @@ impl Draft {
     /// Returns true if the user has named each target of a change.
     pub fn names_targets(&self) -> bool {
         self.change().is_some_and(ChangeDraft::names_targets)
+    }
+
+    /// Returns true for the requests that may download images ahead. A rollback or a rotation can be
+    /// urgent, and the other jobs start their tasks where they ran.
+    pub fn may_download(&self) -> bool {
+        match self {
+            Self::Change(_) | Self::Maintenance(_) => true,
+            Self::Stack(draft) => matches!(draft.options.request, StackRequest::Deploy(..)),
+            Self::Job(job) => {
+                matches!(job.task, TaskRequest::Transfer(TransferRequest::Move { .. }))
+            }
+        }
     }
 
     /// Returns the read that is still missing for a plan, if any.

@@ -7,12 +7,15 @@
 //!              +------ changed by someone else ----------+
 //! ```
 //!
+//! If nodes lack the plan's images, they download them after the check, which is then repeated.
+//!
 //! [`Operation`] is a pure state machine that leads to an approved plan. A front end shows its
 //! [`State`], has its session perform the reads, and passes on the user's answers. The [`Runner`]
 //! then writes and follows the plan, or a job performs it. A front end decides nothing about
 //! whether a write is safe.
 
 mod change;
+mod downloads;
 mod draft;
 mod outcome;
 mod proposal;
@@ -51,7 +54,7 @@ pub use self::{
     runner::{Busy, Output, Progress, Report, Runner, StackOperation, UnwrittenTarget},
     writes::Writes,
 };
-use self::{draft::Draft, outcome::Outcomes};
+use self::{downloads::PrePull, draft::Draft, outcome::Outcomes};
 use crate::StackRequest;
 
 /// The maximum number of plans for an unattended operation.
@@ -98,6 +101,7 @@ pub struct Operation {
     /// The update policies that the canary rollout of a stack has replaced, in all of its plans.
     original_policies: Vec<OriginalPolicy>,
     has_written: bool,
+    pre_pull: PrePull,
 }
 
 impl Operation {
@@ -121,6 +125,7 @@ impl Operation {
             outcomes: Outcomes::default(),
             original_policies: Vec::new(),
             has_written: false,
+            pre_pull: PrePull::Off,
         };
         operation.advance(situation);
         operation
@@ -237,6 +242,13 @@ impl Operation {
                 self.has_node_facts = true;
                 Ok(())
             }
+            Reading::Downloads(Err(error)) => Err(error.into()),
+            // A download can take minutes, so the plan is checked once more.
+            Reading::Downloads(Ok(())) => {
+                self.pre_pull = PrePull::Done;
+                self.state = State::Reading(Read::Cluster);
+                return;
+            }
             Reading::Failed(reason) => Err(OperationError::Unreadable(reason)),
             reading => self.draft.accept(reading),
         };
@@ -308,6 +320,7 @@ impl Operation {
     }
 
     fn start_check(&mut self, approval: Approval) {
+        self.set_pre_pull(self.is_pre_pull_on());
         self.approval = Some(approval);
         self.revision = None;
         self.state = State::Reading(Read::Cluster);
@@ -451,7 +464,7 @@ impl Operation {
         if let Some(shown) = self.proposal.as_ref().filter(|_| self.approval.is_some()) {
             if !shown.is_outdated_by(&current, store) {
                 self.revision = None;
-                return Ok(State::Approved);
+                return Ok(self.due_downloads(store).map_or(State::Approved, State::Reading));
             }
             // The facts decide which copy of a volume a job works on, so they must be current.
             if matches!(shown, Proposal::Job(_)) || self.draft.query(shown, store) != query {

@@ -9,6 +9,7 @@ use skep_action::plan::{
 use skep_cluster::RegistryError;
 
 use super::MAX_PLANS;
+use crate::DownloadError;
 
 /// The reason why an operation writes nothing, or nothing more.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -33,6 +34,8 @@ pub enum OperationError {
     Maintenance(#[from] MaintenanceError),
     #[error(transparent)]
     Job(#[from] TaskRefusal),
+    #[error(transparent)]
+    Download(#[from] DownloadError),
     #[error("can't resolve {0}: {1}")]
     Unresolved(String, RegistryError),
     #[error(

@@ -1,7 +1,7 @@
 //! The kinds of plans that an operation can propose, and their approvals.
 
 use skep_action::plan::{
-    ApprovalError, Approved, ApprovedStack, Confirmation, Plan, StackPlan, Step,
+    ApprovalError, Approved, ApprovedStack, Confirmation, DownloadPlan, Plan, StackPlan, Step,
     maintenance::{ApprovedMaintenance, Maintenance, MaintenancePlan},
     task::{ApprovedTaskPlan, TaskPlan},
 };
@@ -27,6 +27,15 @@ impl Approval {
     pub(super) fn into_change(self) -> Option<Approved<Plan>> {
         let Self::Change(approved) = self else { return None };
         Some(approved)
+    }
+
+    pub(super) fn with_downloads(&self, plan: DownloadPlan) -> Approved<DownloadPlan> {
+        match self {
+            Self::Change(approved) => approved.with_downloads(plan),
+            Self::Stack(approved) => approved.approval().with_downloads(plan),
+            Self::Maintenance(approved) => approved.with_downloads(plan),
+            Self::Job(approved) => approved.with_downloads(plan),
+        }
     }
 }
 

@@ -1,9 +1,11 @@
 //! What an operation needs to know, and asks its front end to read.
 
-use skep_action::plan::{Document, Recording, ResolvedImage, ServiceHistory, Target};
+use skep_action::plan::{
+    Approved, Document, DownloadPlan, Recording, ResolvedImage, ServiceHistory, Target,
+};
 use skep_cluster::{ServiceId, Store, hosts::NodeQuery};
 
-use crate::{ManagerStatus, StackRequest};
+use crate::{DownloadError, ManagerStatus, StackRequest};
 
 /// What the front end knows at the moment.
 #[derive(Clone, Copy)]
@@ -35,6 +37,8 @@ pub enum Read {
     Recording(StackRequest),
     /// Lookups on the nodes, whose results go into the store.
     NodeFacts(Box<NodeQuery>),
+    /// The images of a confirmed plan, which its nodes download before the first write.
+    Downloads(Approved<DownloadPlan>),
 }
 
 #[derive(Clone, Debug)]
@@ -45,6 +49,7 @@ pub enum Reading {
     Image(Box<ResolvedImage>),
     Recording(Box<Recording>),
     NodeFacts,
+    Downloads(Result<(), DownloadError>),
     /// The read has failed with this message.
     Failed(String),
 }

@@ -1,5 +1,6 @@
 //! Resolves image tags through a manager, with the user's stored credentials.
 
+pub(crate) mod download;
 pub(crate) mod tags;
 
 use std::collections::BTreeMap;

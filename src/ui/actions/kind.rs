@@ -127,6 +127,7 @@ pub enum ActionKind {
     UseStopFirst,
     UseEarlierBuild,
     StoreLogin,
+    TogglePrePull,
     OtherVersions,
     FollowSuggestion,
     PruneLocal,

@@ -116,6 +116,15 @@ pub(super) fn actions() -> Vec<Action> {
             ..DEFAULTS
         },
         Action {
+            kind: ActionKind::TogglePrePull,
+            id: "pre-pull",
+            keys: &["Ctrl-w"],
+            description: "skip the download of images before the change, or wait for it",
+            contexts: &[Plan],
+            writes: true,
+            ..DEFAULTS
+        },
+        Action {
             kind: ActionKind::FollowSuggestion,
             id: "follow-suggestion",
             keys: &["Ctrl-g"],

@@ -75,6 +75,7 @@ impl App {
                     log_keys: options.log_keys.clone(),
                     thresholds: options.thresholds.clone(),
                     canary_duration: options.canary_duration,
+                    pre_pull: options.pre_pull,
                     user: options.user.clone(),
                     working_dir: options.working_dir.clone(),
                     home: options.home.clone(),

@@ -41,6 +41,8 @@ pub struct StartupOptions {
     pub thresholds: Thresholds,
     /// How long a canary rollout monitors each new task.
     pub canary_duration: Duration,
+    /// Whether the nodes download images before a change stops a task.
+    pub pre_pull: bool,
     /// Name of the user running skep.
     pub user: String,
     /// The working directory, where files are saved.
@@ -70,6 +72,7 @@ impl Default for StartupOptions {
             log_keys: Vec::new(),
             thresholds: Thresholds::default(),
             canary_duration: RolloutConfig::default().watch,
+            pre_pull: RolloutConfig::default().pre_pull,
             user: String::new(),
             working_dir: PathBuf::new(),
             home: None,

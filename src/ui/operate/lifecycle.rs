@@ -43,6 +43,7 @@ impl Operator<'_> {
             State::Failed(OperationError::Job(reason)) => {
                 self.cluster.show_warning(format!("Nothing was started: {reason}"));
             }
+            State::Failed(OperationError::Download(error)) => self.report_failed_download(&error),
             State::Finished => self.report_no_writes(review, None),
             State::Failed(error) => self.report_no_writes(review, Some(error)),
         }
@@ -109,6 +110,7 @@ impl Operator<'_> {
             Read::Cluster => self.wait_for_tasks(|operator| {
                 operator.provide(review, Reading::Cluster);
             }),
+            Read::Downloads(approved) => self.download_images(approved, review),
             Read::Recording(request) => self.record_stack(request, review),
             Read::Documents(targets) => self.read_documents(targets, review),
             Read::History(service) => {
@@ -262,6 +264,9 @@ impl Operator<'_> {
 
     pub(crate) fn new_operation(&self, request: impl Into<Request>) -> OperationReview {
         let cluster = &*self.cluster;
-        Operation::new(cluster.no, request.into(), Attendance::Attended, cluster.situation()).into()
+        let mut operation =
+            Operation::new(cluster.no, request.into(), Attendance::Attended, cluster.situation());
+        operation.set_pre_pull(cluster.settings.pre_pull);
+        operation.into()
     }
 }

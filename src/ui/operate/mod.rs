@@ -7,6 +7,7 @@
 
 pub(crate) mod cleanup;
 pub(crate) mod content;
+mod downloads;
 mod files;
 mod form;
 pub(crate) mod forward;

@@ -3,7 +3,11 @@
 use std::sync::{Arc, Weak};
 
 use crossterm::event::{KeyCode, KeyEvent};
-use ratatui::{Frame, layout::Rect, text::Line};
+use ratatui::{
+    Frame,
+    layout::Rect,
+    text::{Line, Text},
+};
 use skep_config::Slot;
 
 use crate::{
@@ -15,6 +19,9 @@ use crate::{
     screen::screen_state::ScreenState,
     widget::text,
 };
+
+/// The number of lines of progress that the indicator shows.
+const MAX_PROGRESS_LINES: usize = 12;
 
 /// Held by the popup that waits for a step of an operation. Dropping the guard cancels the step.
 #[derive(Debug, Default)]
@@ -37,11 +44,19 @@ pub struct Waiting {
     verb: &'static str,
     /// While a confirmed plan is being checked, the keys that were pressed since the confirmation.
     pub held_keys: Option<Vec<KeyEvent>>,
+    /// While a confirmed plan is being prepared, a line for each part of that work.
+    pub progress: Vec<String>,
 }
 
 impl Waiting {
     pub fn new(verb: &'static str, description: impl Into<String>) -> Self {
-        Self { guard: WaitGuard::default(), description: description.into(), verb, held_keys: None }
+        Self {
+            guard: WaitGuard::default(),
+            description: description.into(),
+            verb,
+            held_keys: None,
+            progress: Vec::new(),
+        }
     }
 
     /// Keeps `key` for later if a confirmed plan is being checked, and returns true in that case.
@@ -63,13 +78,20 @@ impl PopupBehavior for Waiting {
 
     fn cancel(&mut self) -> Option<PopupRequest> {
         let message = "Canceled. Nothing was sent.";
-        self.held_keys.is_some().then(|| PopupRequest::ShowStickyToast(message.into()))
+        let is_confirmed = self.held_keys.is_some() || !self.progress.is_empty();
+        is_confirmed.then(|| PopupRequest::ShowStickyToast(message.into()))
     }
 
     fn draw(&self, view_state: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {
         let cluster = view_state.cluster;
-        let inner = popup(cluster, frame, 60, 3, title(cluster, self.verb));
+        let progress = self.progress.iter().take(MAX_PROGRESS_LINES);
+        let height = 3 + progress.len() as u16;
+        let inner = popup(cluster, frame, 60, height, title(cluster, self.verb));
         let message = format!(" {} …   Esc cancel", text::clean(&self.description));
-        frame.render_widget(Line::styled(message, cluster.style(Slot::Dim)), inner);
+        let mut lines = vec![Line::styled(message, cluster.style(Slot::Dim))];
+        lines.extend(progress.map(|line| {
+            Line::styled(format!(" {}", text::clean(line)), cluster.style(Slot::Text))
+        }));
+        frame.render_widget(Text::from(lines), inner);
     }
 }

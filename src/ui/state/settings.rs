@@ -46,6 +46,8 @@ pub struct Settings {
     pub thresholds: Thresholds,
     /// How long a canary rollout monitors each new task.
     pub canary_duration: Duration,
+    /// Whether the nodes download images before a change stops a task.
+    pub pre_pull: bool,
     /// Name of the user running skep.
     pub user: String,
     /// True if the user has configured how to log in to the cluster's nodes.

@@ -383,6 +383,7 @@ impl Workspace<'_> {
             | ActionKind::UseStopFirst
             | ActionKind::UseEarlierBuild
             | ActionKind::StoreLogin
+            | ActionKind::TogglePrePull
             | ActionKind::OtherVersions
             | ActionKind::FollowSuggestion
             | ActionKind::PruneLocal

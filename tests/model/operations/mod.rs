@@ -3,6 +3,7 @@
 pub mod canary;
 pub mod data_location;
 pub mod deploys;
+mod downloads;
 pub mod follow;
 pub mod lifecycle;
 pub mod maintenance;

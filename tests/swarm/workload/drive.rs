@@ -19,6 +19,8 @@ use crate::tui::{LONG_TIMEOUT, Tui};
 const TUI_TIMEOUT: Duration = Duration::from_secs(180);
 /// How long to wait for a task that can't start. The TUI follows it for as long as Swarm retries.
 const FAILING_TIMEOUT: Duration = Duration::from_secs(20);
+/// Starts the message of the UI if a node can't download the image.
+const REFUSED: &str = "Nothing was sent";
 
 /// What skep showed and reported.
 pub struct Run {
@@ -151,14 +153,19 @@ fn in_tui(stack: &Stack<'_>, key: &str, prompt: Option<(&str, String)>) -> Run {
     tui.wait_until(TUI_TIMEOUT, "the action has a result", |screen| {
         result.replace(screen.to_owned());
         ["✓", "✗", "!"].iter().any(|glyph| has_card(screen, glyph))
+            || screen.contains(REFUSED)
             || !can_start && confirmed_at.elapsed() > FAILING_TIMEOUT
     });
     let plan = popup_lines(&shown, "Plan: ");
     let result = result.into_inner();
+    let outcome = match result.lines().find(|line| line.contains(REFUSED)) {
+        Some(refusal) => vec![refusal.to_owned()],
+        None => popup_lines(&result, "Actions "),
+    };
     Run {
         reported_success: has_card(&result, "✓"),
         has_only_yes: false,
-        transcript: [&plan[..], &popup_lines(&result, "Actions ")].concat().join("\n"),
+        transcript: [&plan[..], &outcome].concat().join("\n"),
         plans: vec![Plan::parse(plan.iter().map(String::as_str))],
     }
 }

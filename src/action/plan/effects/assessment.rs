@@ -24,6 +24,7 @@ impl Turnover<'_> {
         let mut prediction = data::assess(self, store);
         prediction.warnings.extend(self.unknown_label());
         prediction.warnings.extend(self.image(store, &mut prediction.query));
+        prediction.query.replacements.extend(self.replacement());
         prediction
     }
 

@@ -112,6 +112,7 @@ impl SpecUpdate<'_> {
             rollout: RolloutOrder::new(self.policy(), self.after),
             is_scale_down: scales_down && !replaces && desired > 0,
             is_image_resolved: is_new_digest && self.profile.rollout != RolloutRole::EarlierSpec,
+            is_urgent: self.profile.rollout != RolloutRole::NewSpec,
             ..Turnover::new(updated, stopping, starts)
         }
     }

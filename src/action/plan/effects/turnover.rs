@@ -1,7 +1,11 @@
 //! Describes which tasks of a service a change stops and starts.
 
 use serde_json::Value;
-use skep_cluster::{Node, NodeId, Service, Store, Task, scheduling::may_run_image, spec::items};
+use skep_cluster::{
+    Node, NodeId, Service, Store, Task,
+    scheduling::{Replacement, may_run_image},
+    spec::items,
+};
 
 use super::running_tasks;
 use crate::plan::risk::Starts;
@@ -23,6 +27,8 @@ pub(in crate::plan) struct Turnover<'a> {
     pub vacated: Option<&'a NodeId>,
     /// True if the registry has just returned the image's digest, so that it needs no lookup.
     pub is_image_resolved: bool,
+    /// True for a rollback, which must not wait for a download.
+    pub is_urgent: bool,
 }
 
 /// Who chooses the nodes of the tasks that take over the service's data.
@@ -73,6 +79,7 @@ impl<'a> Turnover<'a> {
             starts,
             vacated: None,
             is_image_resolved: false,
+            is_urgent: false,
         }
     }
 
@@ -80,6 +87,19 @@ impl<'a> Turnover<'a> {
     pub fn of_transfer(service: &'a Service, store: &'a Store) -> Self {
         let tasks = running_tasks(service, store);
         Self { placer: Placer::Skep, ..Self::new(service, tasks, Some(Starts::Replacements)) }
+    }
+
+    /// Returns the replacement of running tasks, if its image should be downloaded ahead.
+    pub(super) fn replacement(&self) -> Option<Replacement> {
+        if self.starts != Some(Starts::Replacements) || self.stopping.is_empty() || self.is_urgent {
+            return None;
+        }
+        Some(Replacement {
+            service: self.service.clone().into(),
+            from: self.stopping.iter().filter_map(|task| task.node.clone()).collect(),
+            starts_first: self.rollout.starts_first,
+            vacated: self.vacated.cloned(),
+        })
     }
 
     /// Returns the nodes that may get a new task.

@@ -2,6 +2,7 @@
 //! port forwards, plugins, cleanups and changes to the Swarm itself.
 
 pub mod cleanup;
+mod download;
 pub(super) mod forward;
 mod host_shell;
 pub(super) mod plugin;
@@ -13,6 +14,7 @@ pub mod task;
 pub mod transfer;
 
 pub use self::{
+    download::{Download, DownloadPlan, describe_private_image},
     forward::{ApprovedForward, ForwardPlan, ForwardRefusal, ForwardTarget, PortMapping},
     host_shell::HostShellPlan,
     plugin::{PluginPlan, PluginRefusal},

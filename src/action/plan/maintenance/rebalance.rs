@@ -3,7 +3,7 @@
 use skep_cluster::{
     Mode, Service, Store,
     hosts::NodeQuery,
-    scheduling::{Balancer, Hindrance, Rebalancing},
+    scheduling::{Balancer, Hindrance, Rebalancing, Replacement},
 };
 
 use super::{MaintenancePlan, Obstacle, PlannedHandover, ServiceOutline, Treatment};
@@ -50,6 +50,14 @@ fn choose_handovers<'s>(
     moves
 }
 
+fn replacement_of((service, rebalancing): &Move<'_>) -> Replacement {
+    let mut from = Vec::new();
+    for (node, (before, after)) in &rebalancing.changes {
+        from.extend((*after..*before).map(|_| node.clone()));
+    }
+    Replacement { service: (*service).clone().into(), from, starts_first: true, vacated: None }
+}
+
 impl MaintenancePlan {
     /// Adds the handovers that even out `services`, and the reasons why some of them stay uneven.
     pub(super) fn add_rebalancing(&mut self, services: &[&Service], store: &Store) {
@@ -76,6 +84,8 @@ impl MaintenancePlan {
                 .push(ServiceOutline::new(service, Treatment::Rebalanced(rebalancing.clone())));
             self.query.merge(find_obstacle(service, store).1);
         }
+        // The lookups above also cover services that stay where they are.
+        self.query.replacements = moves.iter().map(replacement_of).collect();
 
         let is_named = !self.selection.is_empty();
         let unmoved = Rebalancing::default();

@@ -34,7 +34,7 @@ const PBKDF2_ROUNDS: NonZeroU32 = NonZeroU32::new(200_000).expect("the round cou
 
 impl Credentials {
     /// Returns true if the user is not logged in. The CLI then sends a header without a secret.
-    fn is_anonymous(&self) -> bool {
+    pub fn is_anonymous(&self) -> bool {
         let json = URL_SAFE_NO_PAD.decode(self.0.trim_end_matches('=')).ok();
         json.and_then(|json| serde_json::from_slice::<Value>(&json).ok()).is_some_and(|auth| {
             let secrets = ["password", "auth", "identitytoken", "registrytoken"];

@@ -39,7 +39,6 @@ impl StackPlan {
         all.extend(groups(changed, is_other).map(Group::notice));
         all.extend(own.map(|warning| (warning.severity, warning.to_string())));
         all.extend(groups(unchanged, is_other).map(Group::notice));
-        all.extend(self.images.iter().map(|text| (Severity::Note, text.clone())));
         all.shared_sort_by_key(|(severity, _)| Reverse(*severity));
         all
     }

@@ -259,6 +259,11 @@ fn existing_target(kind: StackObject, id: &str) -> Target {
 }
 
 impl ApprovedStack {
+    /// Returns the approval of the whole plan.
+    pub fn approval(&self) -> &Approved<StackPlan> {
+        &self.approved
+    }
+
     pub fn plan(&self) -> &StackPlan {
         self.approved.plan()
     }

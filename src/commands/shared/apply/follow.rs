@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use skep_action::{
-    follow::{ActionTracker, Phase, PlanStatus, StopCause},
+    follow::{ActionTracker, Downtime, Phase, PlanStatus, StopCause},
     plan::{
         Step,
         maintenance::{Failure, Maintenance},
@@ -160,14 +160,17 @@ impl PlanApplier<'_> {
             print_notices(&[format!("{title}: {unknown}"), recovery_hint()]);
             return ApplyOutcome::Unknown;
         };
+        let downtime = Downtime::summarize(tracker.downtimes());
         if matches!(outcome, JobOutcome::Done(_)) {
-            self.log.print_line(&format!("✓ {title}: done"));
+            let downtime = downtime.map(|text| format!("; {text}")).unwrap_or_default();
+            self.log.print_line(&format!("✓ {title}: done{downtime}"));
             return ApplyOutcome::Converged;
         }
 
         for state in tracker.service_states(store) {
             self.log.print_line(&format!("  {state}"));
         }
+        downtime.iter().for_each(|text| self.log.print_line(&format!("  {text}")));
         print_notices(&[format!("{title} {outcome}")]);
         if matches!(outcome, JobOutcome::Unknown(_)) {
             print_notices(&[recovery_hint()]);

@@ -3,18 +3,20 @@
 
 mod blame;
 mod confirm;
+mod downloads;
 mod failures;
 mod follow;
+mod json;
 mod progress;
 mod text;
 mod verify;
 mod verify_report;
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, Error, Result, anyhow};
 use skep_action::{
-    follow::PlanTracker,
+    follow::{Downtime, PlanTracker},
     plan::{Change, FlagError, PlanOutline, StackPlan, Target, maintenance::MaintenanceError},
 };
 use skep_cluster::{
@@ -25,11 +27,11 @@ use skep_cluster::{
 use skep_config::FailOn;
 use skep_engine::connect::ClusterTarget;
 use skep_session::{
-    Command, Needs,
+    Command, DOWNLOAD_TIMEOUT, Needs,
     direct::{DirectSession, ReadOptions, WaitOptions, WriteSettings},
     lifecycle::{
-        Attendance, ChangeRequest, Operation, OperationError, Proposal, Request, Runner, Scope,
-        State,
+        Attendance, ChangeRequest, Operation, OperationError, Proposal, Read, Request, Runner,
+        Scope, State,
     },
     terminal::ExitSignals,
 };
@@ -38,6 +40,7 @@ use skep_triage::release::Verification;
 pub use self::text::{plan_text, print_plan};
 pub(crate) use self::{
     confirm::{PlanOutput, Reviewer},
+    downloads::{NO_PRE_PULL, PRE_PULL_HINT, serve},
     follow::report_unfinished,
 };
 use self::{failures::FailedTask, progress::ProgressLog};
@@ -133,6 +136,10 @@ pub(crate) struct PlanApplier<'cx> {
     has_converged: bool,
     /// After a failure, the latest failed or starting task of each unconverged service.
     failed_tasks: Vec<FailedTask>,
+    /// Whether the nodes download images before the first write.
+    pre_pull: bool,
+    /// The downtimes that all operations so far have caused.
+    downtimes: Vec<(Arc<str>, Downtime)>,
 }
 
 impl<'cx> PlanApplier<'cx> {
@@ -155,7 +162,11 @@ impl<'cx> PlanApplier<'cx> {
         let mut applier = Self {
             cx,
             session,
-            reads: ReadOptions { timeout: wait.max_outage(), is_persistent: false },
+            reads: ReadOptions {
+                timeout: wait.max_outage(),
+                is_persistent: false,
+                download_timeout: wait.timeout.unwrap_or(DOWNLOAD_TIMEOUT),
+            },
             operation: None,
             runner: Runner::default(),
             wait,
@@ -168,6 +179,8 @@ impl<'cx> PlanApplier<'cx> {
             has_run: false,
             has_converged: false,
             failed_tasks: Vec::new(),
+            pre_pull: cx.pre_pull && !wait.detach,
+            downtimes: Vec::new(),
         };
         applier.allow_writes();
         Ok(applier)
@@ -223,7 +236,7 @@ impl<'cx> PlanApplier<'cx> {
         make_request: impl FnOnce(&Store) -> Result<Request>,
     ) -> Result<ApplyOutcome> {
         self.runner = Runner::default();
-        self.log = ProgressLog::new(self.log.is_quiet);
+        self.log = self.log.for_next_operation();
         self.has_converged = false;
         self.failed_tasks.clear();
         if std::mem::replace(&mut self.has_run, true) {
@@ -235,8 +248,10 @@ impl<'cx> PlanApplier<'cx> {
             if self.reviewer.yes { Attendance::Unattended } else { Attendance::Attended };
         let mut operation =
             self.signals.or_exit(self.session.new_operation(&request, attendance)).await??;
+        operation.set_pre_pull(self.pre_pull);
         let result = Box::pin(self.drive(&mut operation)).await;
         self.stop_writing().await;
+        self.downtimes.extend(self.runner.downtimes());
         self.allow_writes();
 
         // A script must not take a partial change for a success.
@@ -269,8 +284,9 @@ impl<'cx> PlanApplier<'cx> {
 
             let outcome = match operation.state().clone() {
                 State::Reading(_) => {
-                    let served =
-                        self.signals.or_exit(self.session.serve(operation, &self.reads)).await;
+                    let print = |line: &str| self.log.print_progress(line);
+                    let served = serve(&mut self.session, operation, &self.reads, print);
+                    let served = self.signals.or_exit(served).await;
                     served.inspect_err(|_| self.report_interruption(operation))?;
                     None
                 }
@@ -352,7 +368,9 @@ impl<'cx> PlanApplier<'cx> {
 
     fn report_interruption(&self, operation: &Operation) {
         self.report_steps();
-        if operation.proposal().is_some() {
+        if matches!(operation.state(), State::Reading(Read::Downloads(_))) {
+            print_notices(&["interrupted during the download, so this plan was not sent".into()]);
+        } else if operation.proposal().is_some() {
             print_notices(&["interrupted while connecting, so this plan was not sent".into()]);
         }
     }
@@ -378,6 +396,11 @@ impl<'cx> PlanApplier<'cx> {
             OperationError::Unreadable(_) | OperationError::NoSuchStack(_) => {
                 return Err(error.into());
             }
+            OperationError::Download(_) => {
+                self.print_result(FAILED)?;
+                let error = anyhow!("{error}. {PRE_PULL_HINT}");
+                return Err(error.context(self.reviewer.refusal.clone())).exit_code(FAILED);
+            }
             OperationError::Flags(
                 FlagError::Refused(_)
                 | FlagError::Malformed(_)
@@ -395,6 +418,7 @@ impl<'cx> PlanApplier<'cx> {
     pub fn prepare_rollback(&mut self, yes: bool) {
         self.wait = WaitOptions { timeout: Some(ROLLBACK_TIMEOUT), ..WaitOptions::default() };
         self.verification = None;
+        self.pre_pull = false;
         // Neither a failed read nor a warning must leave a failed change in place.
         self.reads.timeout = ROLLBACK_TIMEOUT;
         self.reads.is_persistent = true;
@@ -407,10 +431,11 @@ impl<'cx> PlanApplier<'cx> {
 pub(crate) fn printable_outline(operation: &Operation, store: &Store) -> Option<PlanOutline> {
     disclosure::hide_from_output(store.hidden_values());
     disclosure::hide_from_output(&operation.hidden_values());
-    match disclosure::for_stream(&std::io::stdout()) {
+    let outline = match disclosure::for_stream(&std::io::stdout()) {
         Disclosure::AsOnScreen => operation.outline(store, ROTATE_HINT),
         Disclosure::HarmlessOnly => operation.outline_for_storage(store, ROTATE_HINT),
-    }
+    };
+    Some(operation.with_download_notes(outline?, store, NO_PRE_PULL))
 }
 
 /// Returns the grant for a command, and announces the cluster. A dry run gets no grant.

@@ -33,7 +33,9 @@ const MAX_RECENT_LINES: usize = 8;
 #[derive(Default)]
 pub(super) struct ProgressLog {
     /// Print only the result of each service.
-    pub is_quiet: bool,
+    is_quiet: bool,
+    /// Print to standard error, because standard output is for JSON.
+    pub uses_stderr: bool,
     /// The titles of the applied steps of all plans.
     applied: Vec<String>,
     /// The titles of the failed steps of the latest plan.
@@ -120,6 +122,17 @@ impl ProgressLog {
         Self { is_quiet, ..Self::default() }
     }
 
+    pub fn for_next_operation(&self) -> Self {
+        Self { uses_stderr: self.uses_stderr, ..Self::new(self.is_quiet) }
+    }
+
+    /// Prints a line that is no result.
+    pub fn print_progress(&mut self, line: &str) {
+        if !self.is_quiet {
+            self.print_line(line);
+        }
+    }
+
     /// Forgets the failures of the earlier plans, which the next one replaces.
     pub fn start_plan(&mut self) {
         self.failed.clear();
@@ -156,8 +169,9 @@ impl ProgressLog {
         } else if node.shortfall().is_none() {
             let is_drain = node.step().change.node().is_some_and(NodeChange::evicts_all_tasks);
             let result = if is_drain { "all tasks have left" } else { "ready" };
-            let note = node.note().map(|note| format!("; {note}")).unwrap_or_default();
-            self.print_line(&format!("✓ {name}: {result}{note}"));
+            let downtime = node.downtime_summary();
+            let parts = [Some(result), downtime.as_deref(), node.note()].into_iter().flatten();
+            self.print_line(&format!("✓ {name}: {}", Vec::from_iter(parts).join("; ")));
         }
     }
 
@@ -249,7 +263,9 @@ impl ProgressLog {
 
     /// Prints a line. The operation continues if printing fails, for example on a full disk.
     pub fn print_line(&mut self, line: &str) {
-        if let Err(error) = print(format!("{}\n", clean(line)))
+        if self.uses_stderr {
+            print_notices(&[line.trim_start().to_owned()]);
+        } else if let Err(error) = print(format!("{}\n", clean(line)))
             && !std::mem::replace(&mut self.has_print_failed, true)
         {
             print_error(&error);
@@ -317,7 +333,9 @@ fn progress_line(service: &ActionTracker) -> String {
         _ => service.failing().map(|(_, error)| error.as_str()),
     };
     let stuck = service.stuck().filter(|_| !service.is_finished());
-    [Some(status.as_str()), detail, stuck].into_iter().flatten().collect::<Vec<_>>().join("; ")
+    let downtime = service.downtime_summary();
+    let parts = [Some(status.as_str()), detail, stuck, downtime.as_deref()];
+    Vec::from_iter(parts.into_iter().flatten()).join("; ")
 }
 
 pub(super) fn print_connection_lost(reason: &str, retry_in: Duration) {

@@ -1,6 +1,6 @@
 //! Shows the plans of a job's operation, with what the local files add, and has them confirmed.
 
-use std::{io::IsTerminal, time::Duration};
+use std::io::IsTerminal;
 
 use anyhow::{Context, Result, anyhow};
 use skep_action::plan::{
@@ -23,7 +23,7 @@ use super::FailureCodes;
 use crate::{
     CommandContext,
     shared::{
-        apply::{PlanOutput, Reviewer},
+        apply::{NO_PRE_PULL, PRE_PULL_HINT, PlanOutput, Reviewer, serve},
         args::ConfirmArgs,
         error::{USAGE, WithExitCode},
         output::print_notices,
@@ -63,6 +63,7 @@ pub(super) async fn review(
     }
 
     let mut operation = start(session, request, args, codes).await?;
+    operation.set_pre_pull(cx.pre_pull);
     loop {
         let mut plan = next_plan(session, &mut operation, codes).await?;
         if let Some(revision) = operation.revision() {
@@ -85,8 +86,12 @@ pub(super) async fn review(
             target::announce(cluster);
         }
 
-        let outline =
-            session.evaluate(|store| plan.outline(store)).await.exit_code(codes.unknown)?;
+        let outline = session
+            .evaluate(|store| {
+                operation.with_download_notes(plan.outline(store), store, NO_PRE_PULL)
+            })
+            .await
+            .exit_code(codes.unknown)?;
         let doubt = defer_doubt(&mut reviewer, &plan, session.store());
         let approve = |grant: &_, answer: &_| plan.approve(grant, answer);
         let Some(approved) = reviewer.review(&outline, grant, approve).await? else {
@@ -126,9 +131,9 @@ async fn next_plan(
     operation: &mut Operation,
     codes: FailureCodes,
 ) -> Result<TaskPlan> {
-    let reads = ReadOptions { timeout: Duration::ZERO, is_persistent: false };
+    let print = |line: &str| print_notices(&[line.trim_start().to_owned()]);
     while matches!(operation.state(), State::Reading(_)) {
-        Box::pin(session.serve(operation, &reads)).await;
+        serve(session, operation, &ReadOptions::default(), print).await;
     }
     check_state(operation, session.store(), codes)?;
     operation.job_plan().cloned().context("the job has no plan")
@@ -143,6 +148,10 @@ fn check_state(operation: &Operation, store: &Store, codes: FailureCodes) -> Res
 
     let State::Failed(error) = operation.state() else { return Ok(()) };
     let code = match error {
+        OperationError::Download(_) => {
+            return Err(anyhow!("nothing was started: {error}. {PRE_PULL_HINT}"))
+                .exit_code(codes.not_started);
+        }
         OperationError::Job(refusal) if refusal.is_usage_error() => USAGE,
         OperationError::Unreadable(_) | OperationError::OtherSwarm(_) => codes.unknown,
         _ => codes.not_started,

@@ -163,6 +163,11 @@ impl NodeEngines {
         self.swarm_route.set_access(access);
     }
 
+    /// Returns what is needed to create temporary services, unless the cluster is read-only.
+    pub(crate) fn swarm_access(&self) -> Option<SwarmAccess> {
+        self.swarm_route.access()
+    }
+
     /// Returns the handle for an action that the user has aimed at particular nodes. It reaches
     /// them even in manager-only mode.
     #[must_use]

@@ -39,6 +39,11 @@ pub async fn close_helpers() {
     let _ = timeout(CLOSE_TIMEOUT, IS_CLOSING.closed()).await;
 }
 
+/// Returns the signal that skep is about to exit. The exit waits until the receiver is dropped.
+pub(crate) fn closing_signal() -> watch::Receiver<bool> {
+    IS_CLOSING.subscribe()
+}
+
 /// The user's consent to the route, which lasts for the run. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Consent(Arc<OnceLock<Approved<SwarmAccessPlan>>>);
@@ -86,6 +91,21 @@ pub struct SwarmAccess {
     pub offers: Option<mpsc::UnboundedSender<AccessOffer>>,
 }
 
+impl SwarmAccess {
+    /// Performs and records a write to one of skep's temporary objects.
+    pub(crate) async fn audited<T: Audited>(
+        &self,
+        record: AuditRecord,
+        write: impl Future<Output = T>,
+    ) -> T {
+        let (outcome, error) = self.audit.write(&self.swarm, record, write).await;
+        if let Some(error) = error {
+            tracing::warn!(error, "can't write to the audit log");
+        }
+        outcome
+    }
+}
+
 /// Starts the helpers of one cluster.
 #[derive(Debug, Default)]
 pub(super) struct SwarmRoute {
@@ -111,9 +131,13 @@ impl SwarmRoute {
         lock(&self.access).is_some()
     }
 
+    pub fn access(&self) -> Option<SwarmAccess> {
+        lock(&self.access).clone()
+    }
+
     /// Returns the access if the user has consented.
     pub fn agreed_access(&self) -> Option<SwarmAccess> {
-        lock(&self.access).clone().filter(|access| access.consent.is_given())
+        self.access().filter(|access| access.consent.is_given())
     }
 
     pub fn forget_failures(&self) {
@@ -123,7 +147,7 @@ impl SwarmRoute {
     /// Offers the route for `hosts`, and returns true if the user has consented.
     pub async fn offer(&self, hosts: Vec<String>) -> bool {
         let _turn = self.offer_turn.lock().await;
-        let access = lock(&self.access).clone();
+        let access = self.access();
         let Some(SwarmAccess { consent, offers, .. }) = access else { return false };
         if let Some(offers) = offers
             && !consent.is_given()
@@ -157,7 +181,7 @@ impl SwarmRoute {
 
         let run = HelperRun { helper, access, node: node.clone() };
         let sweeps = self.has_swept.set(()).is_ok();
-        let is_closing = IS_CLOSING.subscribe();
+        let is_closing = closing_signal();
         let (reply, connected) = oneshot::channel();
         // The task removes the helper even if this caller gives up.
         tokio::spawn(async move {
@@ -213,7 +237,7 @@ impl HelperRun {
         };
         let name = self.helper.name();
         let record = self.record("connect through swarm", format!("docker service create {name}"));
-        let Started(started) = self.audited(record, start).await;
+        let Started(started) = self.access.audited(record, start).await;
 
         match started {
             Some(Ok(HelperConnection { connector, ended })) => {
@@ -227,14 +251,14 @@ impl HelperRun {
             None => {}
         }
         let record = self.record("remove helper", format!("docker service rm {name}"));
-        let _ = self.audited(record, self.helper.remove_objects(name)).await;
+        let _ = self.access.audited(record, self.helper.remove_objects(name)).await;
     }
 
     async fn remove_leftovers(&self) {
         for name in self.helper.find_leftovers(wall_clock()).await.unwrap_or_default() {
             let record = AuditRecord::new("remove helper", format!("docker service rm {name}"));
             let record = record.with("helper", name.as_str());
-            let _ = self.audited(record, self.helper.remove_objects(&name)).await;
+            let _ = self.access.audited(record, self.helper.remove_objects(&name)).await;
         }
     }
 
@@ -243,14 +267,5 @@ impl HelperRun {
             .with("helper", self.helper.name())
             .with("node", &*self.node.hostname)
             .with("node_id", self.node.id.as_str())
-    }
-
-    async fn audited<T: Audited>(&self, record: AuditRecord, write: impl Future<Output = T>) -> T {
-        let SwarmAccess { audit, swarm, .. } = &self.access;
-        let (outcome, error) = audit.write(swarm, record, write).await;
-        if let Some(error) = error {
-            tracing::warn!(error, "can't write to the audit log");
-        }
-        outcome
     }
 }

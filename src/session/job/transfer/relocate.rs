@@ -3,12 +3,15 @@
 //! The move is committed by one write, which changes the constraints of the stopped service. Until
 //! then, the labels of the service name the source and the target, and the source is untouched.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use anyhow::{Context, Result, anyhow};
-use skep_action::plan::{
-    Document,
-    transfer::{Existing, Hold, Move, MovedVolume},
+use skep_action::{
+    follow::{Downtime, Precision},
+    plan::{
+        Document,
+        transfer::{Existing, Hold, Move, MovedVolume},
+    },
 };
 use skep_base::text::name_list;
 use skep_cluster::{spec::TRANSFER_TARGET_LABEL, volumes::Staleness};
@@ -34,10 +37,12 @@ impl Run<'_> {
         for site in [source, target] {
             self.remove_helpers(site, &volumes).await.context("nothing was changed")?;
         }
+        let started_at = Instant::now();
         let result = match self.copy_and_commit(plan, &moved).await {
             Ok(copies) => self.start_on_target(plan, &moved, &copies).await,
             Err(error) => Err(self.uncancelable().abandon(plan, error).await),
         };
+        let downtime = Downtime { time: started_at.elapsed(), precision: Precision::AtMost };
         self.clean_up_helpers(source).await;
         self.clean_up_helpers(target).await;
         result?;
@@ -48,8 +53,9 @@ impl Run<'_> {
                 .warn(format!("set this under deploy.placement in the Compose file: {line}"))
                 .await;
         }
+        let downtime = if hold.restarts { format!(", {downtime}") } else { String::new() };
         Ok(format!(
-            "moved {} to {}. The old copy of {} stays on {} until you run 'skep volume rm'",
+            "moved {} to {}{downtime}. The old copy of {} stays on {} until you run 'skep volume rm'",
             hold.name,
             target.name,
             name_list(volumes),

@@ -8,8 +8,10 @@ mod polling;
 mod progress;
 mod start;
 
+use std::sync::Arc;
+
 use skep_action::{
-    follow::{ActionTracker, MaintenanceTracker, Phase, PlanTracker, ResolvedOutcome},
+    follow::{ActionTracker, Downtime, MaintenanceTracker, Phase, PlanTracker, ResolvedOutcome},
     plan::{OriginalPolicy, Outcome, Step, overrides_original},
 };
 use skep_cluster::{Store, Timestamp};
@@ -158,6 +160,12 @@ impl Runner {
     /// Returns all tracked services and nodes, including the services of stacks.
     pub fn trackers(&self) -> impl Iterator<Item = &ActionTracker> {
         self.follows.iter().chain(self.stacks.iter().flat_map(|stack| &stack.follow.services))
+    }
+
+    /// Returns the downtime of each service whose tasks have been replaced.
+    pub fn downtimes(&self) -> Vec<(Arc<str>, Downtime)> {
+        let moved = self.maintenance.iter().flat_map(MaintenanceTracker::downtimes);
+        self.trackers().flat_map(ActionTracker::downtimes).chain(moved).collect()
     }
 
     /// Returns the graceful drain or rebalance that is in progress.

@@ -104,6 +104,8 @@ pub(crate) fn lines(
     details.extend(cluster.operations.new_error_details(follow));
 
     let card = Card { glyph, slot, title: follow.title.clone(), status: status_text, details };
+    let downtimes = if follow.is_finished() { follow.downtimes() } else { Vec::new() };
+    let card = card.with_downtimes(downtimes, follow.target.node().is_some());
     let mut lines = card.lines(cluster, width, max_lines);
     if !matches!(follow.phase, Phase::Done | Phase::Sending) && follow.total() > 0 {
         lines.insert(1, progress_line(cluster, follow, width));

@@ -1,6 +1,9 @@
 //! The layout of an operation's entry in the Actions panel.
 
+use std::sync::Arc;
+
 use ratatui::text::{Line, Span};
+use skep_action::follow::Downtime;
 use skep_base::text::{format_age, shorten_names};
 use skep_cluster::Timestamp;
 use skep_config::Slot;
@@ -56,6 +59,17 @@ impl Card {
         };
         let title = target.outcome.title.clone();
         Self { glyph, slot, title, status: status.into(), details: reason.into_iter().collect() }
+    }
+
+    /// Adds the longest downtime of a finished action to the status, which stays when the card
+    /// shrinks. With `has_names`, a detail names the services that were down.
+    pub fn with_downtimes(mut self, downtimes: Vec<(Arc<str>, Downtime)>, has_names: bool) -> Self {
+        let Some(longest) = Downtime::longest(&downtimes) else { return self };
+        self.status += &format!(", {longest}");
+        if has_names && !longest.is_none() {
+            self.details.extend(Downtime::summarize(downtimes).map(|text| (text, Slot::Text)));
+        }
+        self
     }
 
     /// Returns the glyph and the color of a job's outcome, or of a job that is still running.

@@ -37,7 +37,9 @@ pub(super) fn tracker_card(tracker: &MaintenanceTracker, cluster: &Cluster) -> C
         details.extend((!states.is_empty()).then(|| states.join("; ")));
     }
     let details = details.into_iter().map(|detail| (detail, slot)).collect();
+    let downtimes = if outcome.is_some() { tracker.downtimes() } else { Vec::new() };
     Card { glyph, slot, title: tracker.title().to_owned(), status, details }
+        .with_downtimes(downtimes, true)
 }
 
 /// Returns a sentence about an `outcome` that is not a plain success.

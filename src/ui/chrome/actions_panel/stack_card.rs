@@ -78,6 +78,9 @@ pub(super) fn lines_with_limit(
         }
     };
     let card = Card { glyph, slot, title: plan.title.clone(), status, details: Vec::new() };
+    let finished = if plan.is_finished() { &plan.services[..] } else { &[] };
+    let card =
+        card.with_downtimes(finished.iter().flat_map(ActionTracker::downtimes).collect(), true);
     let mut lines = card.lines(cluster, width, max_lines);
     let mut push_detail = |message: &str, slot, max_lines| {
         let clean = short_text(cluster, &without_stack(message, operation));

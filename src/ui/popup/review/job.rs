@@ -21,8 +21,9 @@ impl OperationReview {
         cluster.settings.grant.as_ref().ok_or("Read-only: changes are disabled.")?;
         let request =
             Request::Job(JobRequest { task, requested_at: cluster.now(), checks_access: true });
-        let operation =
+        let mut operation =
             Operation::new(cluster.no, request, Attendance::Attended, cluster.situation());
+        operation.set_pre_pull(cluster.settings.pre_pull);
         match operation.state() {
             State::Failed(error) => Err(error.to_string()),
             _ => Ok(operation.into()),

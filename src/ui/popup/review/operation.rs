@@ -105,6 +105,10 @@ impl OperationReview {
         })
     }
 
+    fn has_downloads(&self, cluster: &Cluster) -> bool {
+        !self.operation.downloads(cluster.model.live()).downloads.is_empty()
+    }
+
     fn adjust(&mut self, adjustment: Adjustment, cluster: &Cluster) -> Option<Response> {
         match self.operation.adjust(adjustment, cluster.situation()) {
             Ok(()) => Some(Response::Replanned(None)),
@@ -172,8 +176,11 @@ impl Review for OperationReview {
         let hint = hint.map(|key| format!("Press {key} to create a new version."));
 
         let outline = self.operation.outline(cluster.model.live(), &hint.unwrap_or_default());
-        let outline =
-            with_short_names(&outline.unwrap_or_else(|| PlanOutline::new("", "")), cluster);
+        let outline = outline.unwrap_or_else(|| PlanOutline::new("", ""));
+        let skip = cluster.key_for(ActionKind::TogglePrePull, KeyContext::Plan);
+        let skip = skip.map_or_else(|| "pre_pull = false".to_owned(), |key| key.to_string());
+        let outline = self.operation.with_download_notes(outline, cluster.model.live(), &skip);
+        let outline = with_short_names(&outline, cluster);
         if let Some(plan) = self.operation.job_plan() {
             return with_access(outline, plan, cluster.model.live());
         }
@@ -214,6 +221,10 @@ impl Review for OperationReview {
         if !self.exclusions().is_empty() {
             keys.push((ActionKind::ExcludeService, "exclude".into()));
         }
+        // While the download is on, its note names the key.
+        if !self.operation.is_pre_pull_on() && self.has_downloads(cluster) {
+            keys.push((ActionKind::TogglePrePull, "download first".into()));
+        }
         keys
     }
 
@@ -236,6 +247,10 @@ impl Review for OperationReview {
                 let service = self.restart_fallback(cluster.model.live())?;
                 let restart = Reaction::close_and(OperatorRequest::PlanRestart(service));
                 return Some(Response::React(restart));
+            }
+            ActionKind::TogglePrePull if self.has_downloads(cluster) => {
+                self.operation.set_pre_pull(!self.operation.is_pre_pull_on());
+                return Some(Response::Replanned(None));
             }
             ActionKind::RotateConfigs => Adjustment::RotateConfigs,
             ActionKind::StoreLogin => Adjustment::StoreLogin,

@@ -289,7 +289,7 @@ fn check_turnover(
         return Err(TransferRefusal::Unreadable { node: site.name, reason });
     }
     if store.node_facts().has_image(&target.id, &service.image) == Some(false) {
-        let text = format!("The downtime includes pulling {image}.");
+        let text = format!("{} doesn't have {image} yet.", target.name);
         draft.warnings.push(Warning::note(WarningId::ImagePulled, text));
     }
     Ok(())
