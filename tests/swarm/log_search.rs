@@ -212,9 +212,11 @@ pub fn journal_explains_an_outage(lab: &Lab) {
     let kernel = ["node", "logs", "node5", "--kernel", "--since", "1h", "--grep", "killed|linux"];
     let (code, text) = skep(&kernel);
     assert_eq!((code, text.lines().count()), (0, 2), "{text}");
-    // The journal is readable even if the node's engine doesn't respond.
-    config(&ssh, lab, direct, &[(5, "socket = \"/nowhere/docker.sock\"")]);
-    assert_eq!(skep(&kernel), (0, text));
+    // Over SSH, the journal is readable even if the node's engine doesn't respond.
+    if crate::setting("SKEP_VIA_SWARM") != Some(1) {
+        config(&ssh, lab, direct, &[(5, "socket = \"/nowhere/docker.sock\"")]);
+        assert_eq!(skep(&kernel), (0, text));
+    }
     ssh.assert_no_leftovers();
 }
 

@@ -39,6 +39,8 @@ const OVERLAY_TIMEOUT: Duration = Duration::from_secs(15);
 pub enum HelperError {
     #[error("the node is down")]
     NodeDown,
+    #[error("the node has gone down or was drained")]
+    NodeLost,
     #[error("the node's availability is {}, so it starts no task. Activate it first", .0.as_str())]
     NodeInactive(Availability),
     #[error("the manager's availability is {}, so it can't join an overlay network", .0.as_str())]

@@ -98,6 +98,10 @@ impl NodeHelper {
                 if task.state.is_terminal() {
                     return Err(HelperError::TaskFailed(status.clone()));
                 }
+                // A lost node reports the task's end only when it returns.
+                if !task.is_wanted() {
+                    return Err(HelperError::NodeLost);
+                }
                 if task.state == TaskState::Running
                     && let Some(attachment) = task.attachments.first()
                     && let Ok(host_key) = timeout(LOG_TIMEOUT, self.read_host_key(&task)).await

@@ -106,11 +106,20 @@ impl SwarmAccess {
     }
 }
 
+/// The last failure of a node's helper.
+#[derive(Debug)]
+struct Failure {
+    at: Instant,
+    /// The failure no longer counts once the node has changed, for example by coming back up.
+    node_version: u64,
+    reason: String,
+}
+
 /// Starts the helpers of one cluster.
 #[derive(Debug, Default)]
 pub(super) struct SwarmRoute {
     access: Mutex<Option<SwarmAccess>>,
-    failures: Mutex<HashMap<NodeId, (Instant, String)>>,
+    failures: Mutex<HashMap<NodeId, Failure>>,
     /// Held during an offer, so that concurrent actions share its answer.
     offer_turn: tokio::sync::Mutex<()>,
     /// Set once the search for the leftovers of earlier runs has started.
@@ -166,10 +175,11 @@ impl SwarmRoute {
         (manager, manager_node): (&Engine, &NodeId),
         (node, socket): (&Node, Option<&str>),
     ) -> Result<Connector, String> {
-        if let Some((at, reason)) = lock(&self.failures).get(&node.id)
-            && at.elapsed() < FAILURE_TTL
+        if let Some(failure) = lock(&self.failures).get(&node.id)
+            && failure.at.elapsed() < FAILURE_TTL
+            && failure.node_version == node.version
         {
-            return Err(reason.clone());
+            return Err(failure.reason.clone());
         }
         let (write, shell) = &access.grants;
         let manager_node = manager.node(manager_node).await.map_err(|error| error.to_string())?;
@@ -196,7 +206,9 @@ impl SwarmRoute {
 
         let connected = connected.await.unwrap_or_else(|_| Err("skep is shutting down".into()));
         if let Err(reason) = &connected {
-            lock(&self.failures).insert(node.id.clone(), (Instant::now(), reason.clone()));
+            let failure =
+                Failure { at: Instant::now(), node_version: node.version, reason: reason.clone() };
+            lock(&self.failures).insert(node.id.clone(), failure);
         }
         connected
     }
