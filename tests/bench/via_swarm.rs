@@ -1,4 +1,4 @@
-//! Measures the route through the Swarm beside SSH to the same worker.
+//! Compares the route through the Swarm with SSH to the same worker.
 
 use std::{fs, path::Path, time::Duration};
 

@@ -100,7 +100,7 @@ struct Run {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RunState {
     Running,
-    /// The task still runs, but has been told to stop.
+    /// The task is still running, but its desired state is `shutdown` or `remove`.
     Stopping,
     Stopped,
     /// The task was removed, or its node was lost, before its stop was recorded.
