@@ -43,8 +43,7 @@ pub fn run(filters: &[String]) -> ExitCode {
     assert!(jobs > 0, "SKEP_JOBS must be at least 1");
     println!("running {count} scenarios with SKEP_SEED={seed} SKEP_JOBS={jobs}");
 
-    let (exclusive, others) =
-        selected.into_iter().partition(|scenario| matches!(scenario.swarm, Swarm::Exclusive(_)));
+    let (exclusive, others) = selected.into_iter().partition(|scenario| scenario.is_exclusive);
     let mut failed = run_concurrently(others, jobs);
     failed.extend(run_concurrently(exclusive, 1));
 
@@ -112,7 +111,7 @@ fn passes(scenario: &'static Scenario, shared: &mut Option<SharedSwarm>) -> bool
 fn attempt(scenario: &'static Scenario, shared: &mut Option<SharedSwarm>) -> Outcome {
     let run = || match scenario.swarm {
         Swarm::Shared(test) => run_on_shared_swarm(scenario.title, test, shared),
-        Swarm::Fresh(test) | Swarm::Exclusive(test) => run_on(&Lab::up(), test),
+        Swarm::Fresh(test) => run_on(&Lab::up(), test),
         Swarm::Custom(test) => {
             test();
             Outcome::Passed

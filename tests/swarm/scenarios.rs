@@ -12,6 +12,8 @@ use super::{
 pub struct Scenario {
     pub title: &'static str,
     pub swarm: Swarm,
+    /// True if the scenario needs all CPUs, so that no other runs at the same time.
+    pub is_exclusive: bool,
 }
 
 /// A scenario's function, with the kind of Swarm that it needs.
@@ -22,26 +24,24 @@ pub enum Swarm {
     Shared(fn(&Lab)),
     /// A new Swarm that is discarded afterward, so the scenario may break nodes and managers.
     Fresh(fn(&Lab)),
-    /// A new Swarm for a scenario that needs all CPUs. No other scenario runs at the same time.
-    Exclusive(fn(&Lab)),
     /// The scenario starts a Swarm of another size itself.
     Custom(fn()),
 }
 
 const fn shared(title: &'static str, test: fn(&Lab)) -> Scenario {
-    Scenario { title, swarm: Swarm::Shared(test) }
+    Scenario { title, swarm: Swarm::Shared(test), is_exclusive: false }
 }
 
 const fn fresh(title: &'static str, test: fn(&Lab)) -> Scenario {
-    Scenario { title, swarm: Swarm::Fresh(test) }
+    Scenario { title, swarm: Swarm::Fresh(test), is_exclusive: false }
 }
 
-const fn exclusive(title: &'static str, test: fn(&Lab)) -> Scenario {
-    Scenario { title, swarm: Swarm::Exclusive(test) }
+const fn exclusive(scenario: Scenario) -> Scenario {
+    Scenario { is_exclusive: true, ..scenario }
 }
 
 const fn custom(title: &'static str, test: fn()) -> Scenario {
-    Scenario { title, swarm: Swarm::Custom(test) }
+    Scenario { title, swarm: Swarm::Custom(test), is_exclusive: false }
 }
 
 /// The scenarios that every change must pass. They cover each feature, and everything that protects
@@ -314,12 +314,19 @@ pub const REGULAR: &[Scenario] = &[
         "volumes: a full disk, a cut connection and a killed skep lose nothing",
         volumes::failed_transfers_lose_nothing,
     ),
-    custom("via Swarm: commands work on every engine", via_swarm::commands_work_on_every_engine),
-    custom("via Swarm: the UI offers the route once", via_swarm::ui_offers_the_route_once),
-    custom(
+    // On a busy machine, Engine 20.10 misses Docker's time limit for joining an overlay network.
+    exclusive(custom(
+        "via Swarm: commands work on every engine",
+        via_swarm::commands_work_on_every_engine,
+    )),
+    exclusive(custom(
+        "via Swarm: the UI offers the route once",
+        via_swarm::ui_offers_the_route_once,
+    )),
+    exclusive(custom(
         "via Swarm: a helper runs nothing from its image, and ends with skep",
         via_swarm::helper_runs_nothing_from_its_image_and_ends_with_skep,
-    ),
+    )),
 ];
 
 /// The scenarios that run only with `SKEP_SWARM=full`, or when they are selected by title.
@@ -370,10 +377,10 @@ pub const FULL_ONLY: &[Scenario] = &[
         "logs: no lines are lost or duplicated across updates and outages",
         logs::no_lines_lost_or_duplicated,
     ),
-    exclusive(
+    exclusive(fresh(
         "logs: handles 60 tasks at once, and one task at full speed",
         logs::handles_high_volume,
-    ),
+    )),
     fresh(
         "maintenance: an unhealthy replacement is undone and the old task keeps running",
         maintenance::unhealthy_replacement_is_undone,

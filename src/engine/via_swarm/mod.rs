@@ -22,7 +22,10 @@ use skep_cluster::{
     Availability, Node, Timestamp,
     grant::{ShellGrant, WriteGrant},
 };
-use tokio::{sync::oneshot, time::timeout};
+use tokio::{
+    sync::{Semaphore, oneshot},
+    time::timeout,
+};
 
 use self::{relay::Relay, root::HelperRoot};
 use crate::{
@@ -33,6 +36,10 @@ use crate::{
 
 /// How long the manager may take to reach the helper over the overlay network.
 const OVERLAY_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Limits how many networks the manager joins at once. Each takes an old engine about a second of
+/// CPU time, and Docker gives up after 20 seconds, so that too many would all fail together.
+static JOIN_PERMITS: Semaphore = Semaphore::const_new(4);
 
 /// The reason why a node can't be reached through the Swarm.
 #[derive(Debug, thiserror::Error)]
@@ -128,6 +135,7 @@ impl NodeHelper {
     /// # Errors
     /// Fails with the reason if any part doesn't start.
     pub async fn connect(&self, clock: fn() -> Timestamp) -> Result<HelperConnection, HelperError> {
+        let permit = JOIN_PERMITS.acquire().await;
         let network = specs::network(&self.name);
         let (created, images, key) = tokio::join!(
             self.swarm.create("networks", &network, None),
@@ -138,8 +146,8 @@ impl NodeHelper {
         let images = images?;
         let key = key?;
 
-        let (task, mut relay) =
-            tokio::try_join!(self.start_task(images, &key.public), self.start_relay())?;
+        let relay = self.start_relay().inspect(|_| drop(permit));
+        let (task, mut relay) = tokio::try_join!(self.start_task(images, &key.public), relay)?;
         relay.send_line(&task.address.to_string()).await?;
         let connected = timeout(OVERLAY_TIMEOUT, relay.until_ready()).await;
         connected.map_err(|_| HelperError::OverlayBroken)??;
