@@ -6,7 +6,10 @@ use skep_config::ConfigFile;
 use skep_engine::connect::{Connector, DockerDir, Endpoint, choose};
 use skep_session::describe_endpoint;
 
-use crate::shared::{output::print, table::format_columns};
+use crate::shared::{
+    output::print,
+    table::{Fit, format_columns},
+};
 
 pub async fn run(file: &ConfigFile) -> Result<u8> {
     let env = |name: &str| std::env::var(name).ok();
@@ -43,7 +46,10 @@ pub fn contexts_text(lines: &[ContextRow]) -> String {
             clean(&status).into_owned(),
         ]
     });
-    format_columns(std::iter::once(header).chain(rows).collect())
+    format_columns(
+        std::iter::once(header).chain(rows).collect(),
+        Fit::without(&["ENDPOINT", "SOURCE"]).ending_with_message(),
+    )
 }
 
 /// The name, source and endpoint of a context or cluster.

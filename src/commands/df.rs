@@ -16,7 +16,7 @@ use crate::{
         error::{UNKNOWN, WithExitCode, lookup_error},
         output::{print, print_notices, print_wrapped},
         swarm_access::report_nodes_without_ssh,
-        table::{format_columns, json_text},
+        table::{Fit, format_columns, json_text},
     },
 };
 use skep_session::{Needs, direct::DirectSession};
@@ -173,7 +173,19 @@ fn table(rows: &[Row]) -> String {
         cells.truncate(header.len());
         lines.push(cells);
     }
-    format_columns(lines)
+    format_columns(
+        lines,
+        Fit::without(&[
+            "IMAGES",
+            "VOLUMES",
+            "LOGS",
+            "OTHER",
+            "CONTAINERD FREE",
+            "WRITABLE LAYERS",
+            "BUILD CACHE",
+            "INODES",
+        ]),
+    )
 }
 
 /// Returns a node as JSON, with null for unknown values. Fields may be added but never renamed.
@@ -230,6 +242,7 @@ mod tests {
             volume_sizes: HashMap::new(),
             writable_layers: Some(0),
             container_sizes: HashMap::new(),
+            log_sizes: HashMap::new(),
             build_cache: Some(Vec::new()),
             logs: Ok(Vec::new()),
         };

@@ -1,6 +1,6 @@
 //! `skep errors`: lists the distinct errors in the logs of services.
 
-use std::{collections::BTreeSet, io::IsTerminal};
+use std::collections::BTreeSet;
 
 use anyhow::{Result, anyhow, bail};
 use futures_util::StreamExt;
@@ -18,8 +18,8 @@ use crate::{
     shared::{
         args::parse_time,
         error::{FAILED, USAGE, WithExitCode},
-        output::{print, print_wrapped},
-        table::{format_columns, json_text},
+        output::{print, print_wrapped, terminal_columns},
+        table::{Fit, format_columns, json_text},
     },
 };
 
@@ -111,10 +111,8 @@ fn table(results: &[ServiceErrors], with_warnings: bool, now: Timestamp) -> Stri
     let messages = Vec::from_iter(messages);
 
     // In a pipe, the messages stay whole.
-    let size = crossterm::terminal::size().ok().filter(|_| std::io::stdout().is_terminal());
-    let columns = size.map(|(columns, _)| usize::from(columns)).filter(|columns| *columns > 0);
-    let columns = columns.unwrap_or(usize::MAX);
-    let facts = format_columns(rows);
+    let columns = terminal_columns().unwrap_or(usize::MAX);
+    let facts = format_columns(rows, Fit::default());
     let width = facts.lines().map(|line| line.chars().count()).max().unwrap_or(0) + 2;
     let room = columns.saturating_sub(width);
     let is_beside =

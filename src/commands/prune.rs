@@ -102,6 +102,13 @@ pub async fn run(cx: &CommandContext<'_>, args: &PruneArgs) -> Result<u8> {
         let advice = "Add --include-local to remove images that may exist in no registry.";
         outline.warnings.push((Severity::Note, advice.into()));
     }
+    if plan.count_kept(KeepReason::Recent) > 0 {
+        let advice = format!(
+            "Images newer than {} stay. To remove them too, pass a shorter --older-than.",
+            args.older_than
+        );
+        outline.warnings.push((Severity::Note, advice));
+    }
     if is_empty && !args.json {
         print(format!("{}\n", clean(&plan.summary())))?;
         print_notices(&Vec::from_iter(outline.warnings.iter().map(|(_, text)| text.clone())));

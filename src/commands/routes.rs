@@ -13,7 +13,7 @@ use crate::{
     shared::{
         error::{UNKNOWN, WithExitCode},
         output::{print, print_notices, print_wrapped},
-        table::{format_columns, json_text},
+        table::{Fit, format_columns, json_text},
     },
 };
 
@@ -59,7 +59,10 @@ fn table(routes: &[RouteStatus]) -> String {
     fold_port_rows(&mut routes, |status| Some(status));
 
     let heading = ["ROUTE", "SERVICE", "TASKS", "VIA", "STATE"].map(str::to_owned).to_vec();
-    format_columns([heading].into_iter().chain(routes.iter().map(row)).collect())
+    format_columns(
+        [heading].into_iter().chain(routes.iter().map(row)).collect(),
+        Fit::without(&["SERVICE", "TASKS", "VIA"]),
+    )
 }
 
 /// Lists the faults, and what was not checked.

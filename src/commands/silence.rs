@@ -16,7 +16,7 @@ use crate::{
         args::ApplyArgs,
         error::{USAGE, WithExitCode},
         output::{print, print_notices},
-        table::{format_columns, json_text},
+        table::{Fit, format_columns, json_text},
         user::whoami,
     },
 };
@@ -143,8 +143,11 @@ async fn list(cx: &CommandContext<'_>, json: bool) -> Result<u8> {
                 .map(|cell| clean(cell).into_owned())
         };
         let heading = ["NAME", "COVERS", "LEFT", "AUTHOR", "COMMENT"].map(String::from);
-        format_columns(std::iter::once(heading).chain(silences.map(row)).map(Vec::from).collect())
-            .into()
+        format_columns(
+            std::iter::once(heading).chain(silences.map(row)).map(Vec::from).collect(),
+            Fit::without(&["COVERS", "AUTHOR"]).ending_with_message(),
+        )
+        .into()
     };
     print(&text).map(|()| 0)
 }

@@ -23,7 +23,7 @@ use crate::{
         error::{UNKNOWN, USAGE, WithExitCode},
         output::{print, print_notices, print_wrapped},
         read_swarms::now,
-        table::{format_columns, json_text},
+        table::{Fit, format_columns, json_text},
     },
 };
 
@@ -90,10 +90,13 @@ fn table(rows: &[SiteRow], chart_period: &str, now: Timestamp) -> String {
             .map(|cell| clean(&cell).into_owned())
             .to_vec()
     };
-    let heading = ["  SITE", "SERVICE", "REQ/S", "FAILED", "P95", &format!("LAST {chart_period}")]
-        .map(str::to_owned)
-        .to_vec();
-    format_columns([heading].into_iter().chain(rows.iter().map(cells)).collect())
+    let chart = format!("LAST {chart_period}");
+    let heading =
+        ["  SITE", "SERVICE", "REQ/S", "FAILED", "P95", &chart].map(str::to_owned).to_vec();
+    format_columns(
+        [heading].into_iter().chain(rows.iter().map(cells)).collect(),
+        Fit::without(&["FAILED", "SERVICE", "REQ/S", "P95", &chart]),
+    )
 }
 
 fn footnotes(rows: &[SiteRow], period: &str) -> String {

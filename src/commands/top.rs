@@ -15,7 +15,7 @@ use crate::{
         error::{UNKNOWN, WithExitCode},
         output::{print, print_notices},
         swarm_access::report_nodes_without_ssh,
-        table::{format_columns, json_text},
+        table::{Fit, format_columns, json_text},
     },
 };
 
@@ -132,7 +132,7 @@ impl Report<'_> {
             TopGroup::Node => ("NODE", "TASKS"),
             TopGroup::Stack => ("STACK", "TASKS"),
         };
-        let headings = [name, second, "CPU", "MEM", "MEM LIMIT", "NET IN", "NET OUT"];
+        let headings = [name, second, "CPU", "CPU LIMIT", "MEM", "MEM LIMIT", "NET IN", "NET OUT"];
         let mut rows = vec![headings.map(str::to_owned).to_vec()];
         for (name, subject) in self.ranking(group) {
             let total = |metric| self.store.usage_of(&subject, metric, self.at);
@@ -146,18 +146,24 @@ impl Report<'_> {
                 _ => format!("{} of {}", memory.sampled, memory.running),
             };
             let value = |metric| total(metric).measurement.format(metric);
-            let limit = memory.limit.map_or("-".into(), |limit| Metric::Memory.format(limit));
+            let limit = |metric: Metric| {
+                total(metric).limit.map_or("-".into(), |limit| metric.format(limit))
+            };
             rows.push(vec![
                 clean(&name).into_owned(),
                 second,
                 value(Metric::Cpu),
+                limit(Metric::Cpu),
                 value(Metric::Memory),
-                limit,
+                limit(Metric::Memory),
                 value(Metric::NetworkIn),
                 value(Metric::NetworkOut),
             ]);
         }
-        format_columns(rows)
+        format_columns(
+            rows,
+            Fit::without(&["TASKS", "MEM LIMIT", "CPU LIMIT", "NET IN", "NET OUT"]),
+        )
     }
 
     /// Returns the report as JSON. Fields may be added but never renamed.

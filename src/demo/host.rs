@@ -55,5 +55,8 @@ pub(super) fn report(sim: &Sim, node: &str) -> String {
     for (id, size) in logs {
         let _ = writeln!(report, "{} {id:.12}", size >> 10);
     }
+    if host.hostname == BUSY_NODE {
+        report += "@processes\n150 restic\n35 clamscan\n";
+    }
     report
 }

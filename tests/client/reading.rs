@@ -369,7 +369,7 @@ async fn bollard_looks_up_a_network_through_the_connector() {
 async fn story_scenario_produces_a_critical_problem() {
     let (demo, _dir) = serve("incidents", &[]);
     let mut live = HeadlessUi::start(&demo, false);
-    live.wait_for("update is paused").await;
+    live.wait_for("PAYMENT_URL is not set").await;
     live.wait_for("shop_worker").await;
     live.keys("7").await;
     live.wait_for("crit").await;

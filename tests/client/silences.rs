@@ -45,6 +45,9 @@ async fn silence_is_planned_audited_listed_and_removed_together_with_expired_one
     assert_eq!(fields, [json!(["node-5"]), json!(["shop"]), json!([]), json!("kernel")]);
     let name = added["name"].as_str().unwrap();
     assert!(run(demo, dir, "silence ls").1.contains(name));
+    let report = run(demo, dir, "report").1;
+    let section = report.split_once("## Silences").expect(&report).1;
+    assert!(section.contains("node-5") && section.contains("`kernel`"), "{report}");
     assert!(std::fs::read_to_string(dir.join("skep/audit.jsonl")).unwrap().contains(name));
 
     let add_short = || {

@@ -120,12 +120,12 @@ fn help_after(keys: &str) -> (Vec<String>, String) {
 }
 
 #[test]
-fn help_starts_with_fourteen_keys_of_the_view() {
+fn help_starts_with_twelve_keys_of_the_view() {
     for (keys, expected) in [("2", "s"), ("3", "D"), ("5", "V"), ("7", "m"), ("2l", "e")] {
         let (useful, screen) = help_after(keys);
         assert!(
-            useful.len() == 14
-                && [expected, "@"].iter().all(|key| useful.contains(&key.to_string())),
+            useful.len() == 12
+                && [expected, ":"].iter().all(|key| useful.contains(&key.to_string())),
             "{screen}"
         );
     }

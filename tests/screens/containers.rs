@@ -135,15 +135,15 @@ fn failing_containers_sort_first_and_non_swarm_containers_are_marked() {
         assert!(expected.iter().all(|word| rows[index].contains(word)), "{expected:?}: {rows:#?}");
     };
     assert_row(0, &["✗", "web.2", "task", "unhealthy"]);
-    assert_row(1, &["✗", "backup", "outside", "Exited (1)"]);
-    assert_row(2, &["✗", "web.1", "task", "Exited (137)"]);
-    assert_row(3, &["·", "exporter", "outside"]);
-    assert_row(4, &["·", "liar", "outside"]);
-    assert_row(5, &["·", "old.3.far", "other Swarm"]);
-    assert_row(6, &["·", "shop-db-1", "outside, shop"]);
-    assert_row(7, &["·", "web.1", "task", "Up 12 days"]);
-    assert_row(8, &["–", "old.3", "old task"]);
-    assert_row(9, &["–", "web.2", "task", "Exited (143)"]);
+    assert_row(1, &["!", "backup", "outside", "Exited (1)"]);
+    assert_row(2, &["!", "web.1", "task", "Exited (137)"]);
+    assert_row(3, &["●", "exporter", "outside"]);
+    assert_row(4, &["●", "liar", "outside"]);
+    assert_row(5, &["●", "old.3.far", "other Swarm"]);
+    assert_row(6, &["●", "shop-db-1", "outside, shop"]);
+    assert_row(7, &["●", "web.1", "task", "Up 12 days"]);
+    assert_row(8, &["○", "old.3", "old task"]);
+    assert_row(9, &["○", "web.2", "task", "Exited (143)"]);
 }
 
 #[test]

@@ -15,10 +15,13 @@ fn line_containing<'s>(screen: &'s str, needle: &str) -> &'s str {
     screen.lines().find(|l| l.contains(needle)).unwrap_or_else(|| panic!("no {needle}:\n{screen}"))
 }
 
-/// Returns a cluster whose `web` service failed at each of these ages, in seconds.
+/// Returns a cluster whose `web` service failed at each of these ages, in seconds. Each failure has
+/// its own exit code, and so its own row.
 fn with_failures(ages: &[i64]) -> Cluster {
     let c = cluster().manager("m1").service("web", 1);
-    ages.iter().fold(c, |c, secs| c.task(1, TaskState::Failed, "task: non-zero exit (3)", *secs))
+    ages.iter().zip(3..).fold(c, |c, (secs, code)| {
+        c.task(1, TaskState::Failed, &format!("task: non-zero exit ({code})"), *secs)
+    })
 }
 
 #[test]

@@ -94,7 +94,7 @@ fn k9s_preset_leaves_every_action_a_key() {
 #[test]
 fn k9s_sort_keys_sort_by_their_column_and_reverse_when_repeated() {
     let mut driver = start(K9S, &shop());
-    for (keys, expected) in [("2N", "NAME▴"), ("N", "NAME▾"), ("4T", "HISTORY▴"), ("N", "TASK▴")]
+    for (keys, expected) in [("2N", "NAME▴"), ("N", "NAME▾"), ("4T", "HISTORY▾"), ("N", "TASK▴")]
     {
         driver.keys(keys);
         assert!(driver.screen(200, 40).contains(expected), "{}", driver.screen(200, 40));

@@ -2,16 +2,21 @@
 
 use std::sync::Arc;
 
+use serde_json::json;
 use skep::{
     cluster::{
         NodeId,
         grant::ClusterNo,
-        hosts::{CpuTime, Disk, DiskScope, DiskUsage, LogOwner, LogUsage, Machine, StoredVolume},
+        hosts::{
+            ContainerManager, CpuTime, Disk, DiskScope, DiskUsage, LogOwner, LogUsage, Machine,
+            StoredContainer, StoredVolume,
+        },
         usage::{Metric, Sample},
     },
     commands::{shell_grant, write_grant},
+    engine::decode_containers,
     session::{
-        Command, Event, Responder, Session, StorageEvent,
+        Command, Event, OtherUsage, Responder, Session, StorageEvent,
         access::{NodeAccess, NodeAccessStatus},
     },
     ui::{Effect, OpenCluster},
@@ -131,11 +136,16 @@ fn tasks_tab_attributes_the_rest_of_the_host_only_if_all_containers_are_known() 
     let respond = |driver: &mut Driver, cpu: Option<f64>| {
         let usage =
             Sample::default().with(Metric::Cpu, cpu).with(Metric::Memory, 512.0 * 1_048_576.0);
-        driver.answer(Session::sample_other_containers, Some(vec![("stray".into(), usage)]));
+        let others = OtherUsage {
+            containers: vec![("stray".into(), usage)],
+            processes: vec![("restic".into(), 180)],
+        };
+        driver.answer(Session::sample_other_containers, Some(others));
     };
     respond(&mut driver, None);
     line_with(&driver, &["Outside Docker", "?", "1.5G"]);
     respond(&mut driver, Some(40.0));
+    line_with(&driver, &["restic", "180%"]);
     assert!(
         line_with(&driver, &["Outside Docker", "260%"])
             < line_with(&driver, &["stray", "40%", "512M"])
@@ -170,8 +180,8 @@ fn disk_tab_never_connects_to_a_node_by_itself() {
     assert_eq!(measurements(&driver).len(), 1);
 }
 
-#[test]
-fn disk_tab_lists_the_largest_items_and_leads_to_the_rotation_of_a_log() {
+/// Opens the Disk tab of a node with two volumes and one large log.
+fn measured_disk() -> Driver {
     let mut driver = nodes_view();
     driver.keys(".");
     driver.advance_secs(1);
@@ -186,6 +196,7 @@ fn disk_tab_lists_the_largest_items_and_leads_to_the_rotation_of_a_log() {
         volume_sizes: [("small".into(), 10 << 30), ("large".into(), 20 << 30)].into(),
         writable_layers: Some(0),
         container_sizes: Default::default(),
+        log_sizes: [("c0ffee000001".into(), 230 << 20)].into(),
         build_cache: Some(Vec::new()),
         logs: Ok(vec![LogUsage {
             owner: LogOwner::Service("web".into()),
@@ -201,6 +212,51 @@ fn disk_tab_lists_the_largest_items_and_leads_to_the_rotation_of_a_log() {
     ] {
         driver.send(call.reply(event));
     }
+    driver
+}
+
+/// Lists the container that has the large log. It is that of the first task of `web`.
+fn list_container(driver: &mut Driver, state: &str) {
+    let task = &cluster().manager("m1").service("web", 1).tasks[0];
+    let labels = json!({
+        "com.docker.swarm.task.id": task.id.as_str(),
+        "com.docker.swarm.task.name": "web.1.x",
+        "com.docker.swarm.node.id": node("n2").as_str(),
+    });
+    let list =
+        json!([{ "Id": "c0ffee000001", "Names": ["/web.1.x"], "State": state, "Labels": labels }]);
+    let listed = decode_containers(list.to_string().as_bytes()).unwrap();
+    driver.send(Event::Containers(node("n2"), Box::new(Ok(listed))));
+    driver.advance_secs(1);
+}
+
+#[test]
+fn log_of_a_stopped_task_is_freed_through_a_plan() {
+    let mut driver = measured_disk();
+    driver.keys("<enter>.");
+    list_container(&mut driver, "exited");
+    line_with(&driver, &["230 MiB", "stopped task"]);
+
+    driver.keys("K");
+    let container = StoredContainer {
+        id: "c0ffee000001".into(),
+        name: "web.1.x".into(),
+        manager: ContainerManager::Swarm,
+        is_stopped: true,
+        size: Some(1),
+        volumes: Vec::new(),
+    };
+    let (call, _) = driver.streams(Session::volumes_and_containers).pop().unwrap();
+    driver.send(call.reply(StorageEvent::Volumes(node("n2"), Ok(Vec::new()))));
+    driver.send(call.reply(StorageEvent::Containers(node("n2"), Ok(vec![container]))));
+    driver.send(call.end());
+    insta::assert_snapshot!(driver.screen(80, 24));
+    line_with(&driver, &["Removes 1 container", "230 MiB"]);
+}
+
+#[test]
+fn disk_tab_lists_the_largest_items_and_leads_to_the_rotation_of_a_log() {
+    let mut driver = measured_disk();
     line_with(&driver, &["Volumes", "30 GiB", "2 unused"]);
     line_with(&driver, &["Logs", "5 GiB", "web"]);
     line_with(&driver, &["Not Docker", "25 GiB"]);
@@ -208,7 +264,10 @@ fn disk_tab_lists_the_largest_items_and_leads_to_the_rotation_of_a_log() {
     driver.keys("<enter>");
     assert!(line_with(&driver, &["20 GiB", "large"]) < line_with(&driver, &["10 GiB", "small"]));
     assert!(driver.documents_request().is_none());
-    driver.keys(".<enter>");
+    driver.keys(".");
+    list_container(&mut driver, "running");
+    line_with(&driver, &["web", "230 MiB", "log never rotated"]);
+    driver.keys("<enter>");
     assert!(driver.documents_request().is_some(), "the update should read the service");
 }
 

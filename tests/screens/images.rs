@@ -184,6 +184,7 @@ fn prune_plan_has_the_options_of_the_command() {
             volumes: None,
             volume_sizes: Default::default(),
             container_sizes: Default::default(),
+            log_sizes: Default::default(),
             writable_layers: None,
             build_cache: Some(vec![cache]),
             logs: Ok(vec![LogUsage { owner, size: 102 << 20, needs_rotation: true }]),

@@ -49,7 +49,7 @@ fn actions_card_does_not_cover_the_newest_event() {
             driver.keys("<esc>");
             driver.keys(view);
             if view == "1" {
-                driver.keys("<tab><tab><tab>");
+                driver.keys("<tab><tab><tab><tab>");
             }
             let screen = driver.screen(width, height);
             let row_of = |needle: &str| screen.lines().position(|l| l.contains(needle));

@@ -27,6 +27,7 @@ mod hostile;
 mod hosts;
 mod huge;
 mod images;
+mod incidents;
 mod keys;
 mod layout;
 mod loading;

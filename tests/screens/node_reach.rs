@@ -164,6 +164,7 @@ fn node_page_measures_the_disk_on_request() {
         volumes: Some(0),
         volume_sizes: Default::default(),
         container_sizes: Default::default(),
+        log_sizes: Default::default(),
         writable_layers: Some(0),
         build_cache: Some(Vec::new()),
         logs: Err("no root".into()),

@@ -218,7 +218,7 @@ fn stack_drills_down_to_its_services_and_plans_cover_all_of_them() {
 }
 
 #[test]
-fn zoom_and_history_keys_do_not_leave_views_that_lack_them() {
+fn zoom_key_does_not_leave_views_that_lack_it() {
     for keys in ["9H", "0", ":networks<enter>H", ":images<enter>"] {
         let mut driver = driver();
         driver.keys(keys);
@@ -228,12 +228,16 @@ fn zoom_and_history_keys_do_not_leave_views_that_lack_them() {
         assert_eq!(after.lines().nth(2), Some(before.as_str()), "{keys}");
         assert!(after.contains("Only the preview and Overview panes can be zoomed"), "{after}");
     }
-    // `h` does not toggle task history from a view that shows no tasks.
-    let mut driver = driver();
-    driver.keys(":configs<enter>h");
-    assert!(driver.screen(120, 40).contains("Press 4"));
-    driver.keys("4");
-    assert!(!driver.screen(120, 40).contains('└'));
+}
+
+#[test]
+fn history_opens_the_tasks_from_a_view_that_shows_none() {
+    for keys in [":configs<enter>h", ":history<enter>"] {
+        let mut driver = driver();
+        driver.keys(keys);
+        let screen = driver.screen(120, 40);
+        assert!(screen.contains("[4 Tasks]") && screen.contains('└'), "{screen}");
+    }
 }
 
 #[test]
@@ -394,7 +398,7 @@ fn unreadable_lists_are_shown_as_unknown_not_empty() {
     driver.advance_secs(1);
     let screen = driver.screen(80, 25);
     let unknown = screen.lines().filter(|line| line.starts_with('│') && line.contains("  ?  "));
-    assert_eq!(unknown.count(), 11, "{screen}");
+    assert_eq!(unknown.count(), 9, "{screen}");
     driver.keys("w");
     let screen = driver.screen(120, 40);
     assert!(!screen.contains("0/0"), "{screen}");

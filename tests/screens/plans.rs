@@ -158,7 +158,7 @@ fn actions_ignore_marked_rows_hidden_by_a_filter() {
 fn marks_apply_only_to_the_focused_pane() {
     let mut driver = Driver::new(&three_services(), false);
     // In the Overview, mark a service, then select a task of a different service.
-    driver.keys("1<home><space><tab><tab><end>");
+    driver.keys("1<home><space><tab><tab><tab><end>");
     driver.keys("f");
     assert_eq!(requested_ids(&driver), ["id-of-web"], "{}", driver.screen(120, 40));
 }

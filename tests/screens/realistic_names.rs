@@ -203,7 +203,8 @@ fn exactly_one_row_of_the_overview_is_highlighted_in_every_theme() {
         for name in themes.names() {
             let theme = themes.get(Some(name)).unwrap();
             let mut driver = open_in_theme(&cluster, &theme);
-            for _pane in ["services", "nodes", "tasks"] {
+            // The first Tab leads to the preview, which has no rows.
+            for to_next_list in ["<tab><tab>", "<tab>", ""] {
                 let buffer = driver.buffer(120, 35);
                 let plain = buffer[(0, 34)].bg;
                 let stands_out = |cell: &Cell| {
@@ -214,7 +215,7 @@ fn exactly_one_row_of_the_overview_is_highlighted_in_every_theme() {
                 let rows = buffer.content.chunks(120).skip(1);
                 let highlighted = rows.filter(|row| row.iter().any(stands_out)).count();
                 assert_eq!(highlighted, 1, "{name} {depth:?}");
-                driver.keys("<tab>");
+                driver.keys(to_next_list);
             }
         }
     }

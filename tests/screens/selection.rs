@@ -211,7 +211,7 @@ fn key_for_one_object_acts_on_the_mark_and_not_on_the_cursor() {
 fn preview_is_inactive_while_another_pane_has_the_focus() {
     let mut driver = open(&services(&NAMES, &[], 0), "");
     assert!(!preview_title(&driver).contains("keys act on"));
-    driver.keys("<tab>");
+    driver.keys("<tab><tab>");
     assert!(preview_title(&driver).contains("keys act on nodes"));
 }
 

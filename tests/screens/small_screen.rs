@@ -136,7 +136,7 @@ fn every_view_is_named_next_to_the_key_for_all_views() {
         driver.advance_secs(10);
         let screen = driver.screen(80, 24);
         let tabs = screen.lines().find(|line| line.contains("0 All")).expect(&screen);
-        assert!(*view == View::All || tabs.contains(view.name()), "{screen}");
+        assert!(*view == View::All || tabs.contains(view.host().name()), "{screen}");
     }
 }
 

@@ -59,7 +59,7 @@ fn problem_can_be_acknowledged_and_muted_until_the_mute_expires() {
     driver.keys("7");
     let screen = driver.screen(120, 40);
     assert!(line(&screen, "›").contains("✗ critical") && line(&screen, "›").contains("shop_api"));
-    driver.keys("a");
+    driver.keys("a<enter>");
     let screen = driver.screen(120, 40);
     assert!(line(&screen, "– acked").contains("shop_api"));
     assert!(
@@ -74,9 +74,11 @@ fn problem_can_be_acknowledged_and_muted_until_the_mute_expires() {
     // The cursor followed the problem to its new position, below the active problems.
     driver.keys("a");
     assert!(line(&driver.screen(120, 40), "›").contains("✗ critical"));
-    driver.keys("m");
+    driver.keys("m<enter>");
     assert!(line(&driver.screen(120, 40), "until").contains("15:03:12"));
     driver.keys("m");
+    assert!(line(&driver.screen(120, 40), "›").contains("✗ critical"));
+    driver.keys("m<c-u>8h<enter>");
     assert!(line(&driver.screen(120, 40), "until").contains("22:03:12"));
     driver.advance_secs(8 * 3_600 + 1);
     driver.send_deltas(Vec::new());
@@ -456,7 +458,7 @@ fn problems_view_selects_the_worst_and_lists_resolved_problems_last() {
     driver.keys("G");
     let screen = driver.screen(80, 24);
     assert!(line(&screen, "›").contains("✓ resolved"), "{screen}");
-    assert!(screen.contains("1 resolved)"), "the title should count resolved rows:\n{screen}");
+    assert!(driver.screen(120, 40).contains("1 resolved)"), "the title should count resolved rows");
     assert!(
         !screen.contains(" Next: ") && line(&screen, " Resolved ").contains("2s ago"),
         "{screen}"
@@ -493,7 +495,7 @@ fn problem_strip_and_its_key_work_on_a_details_page() {
     let mut driver = Driver::new(&shop(), false);
     driver.keys("2d");
     let screen = driver.screen(80, 24);
-    assert!(screen.lines().nth(1).unwrap().contains("✗ shop_api's update is paused"), "{screen}");
+    assert!(screen.lines().nth(1).unwrap().contains("✗ shop_api: exit 137"), "{screen}");
     assert!(screen.contains("╭ service "), "{screen}");
     driver.keys("7");
     assert!(driver.screen(80, 24).contains("╭ Problems "));

@@ -90,7 +90,7 @@ fn tasks_are_sampled_at_the_normal_pace_only_while_usage_is_on_screen() {
         ("<esc>9", 6),
         ("1", 0),
         (":usage<enter>", 6),
-        ("/db<enter>", 1),
+        ("//^shop_db/<enter>", 1),
         ("p", 0),
         ("pw", 6),
     ] {
@@ -119,7 +119,7 @@ fn screens_show_partial_sums_and_the_unreachable_node() {
         ("nodes", "3"),
         ("tasks", "4"),
         ("stacks", "9"),
-        ("list", "%"),
+        ("list", "2%"),
         ("describe", "d"),
         ("wall", "<esc>wkk"),
     ] {
@@ -144,7 +144,7 @@ fn small_swarm_is_sampled_slowly_from_the_first_usage_view_until_the_user_is_idl
     let mut driver = Driver::new(&shop(), true);
     driver.keys("5");
     assert_eq!(slow(&driver), 0, "no usage has been shown");
-    driver.keys("%/db<enter>");
+    driver.keys("%//^shop_db/<enter>");
     assert_eq!((targets(&driver).len(), slow(&driver)), (1, 5));
     driver.keys("5");
     assert_eq!((targets(&driver).len(), slow(&driver)), (0, 6));
@@ -198,7 +198,7 @@ fn charts_show_the_limit_restarts_and_deploys() {
     let screen = driver.screen(160, 45);
     assert!(screen.contains("✗ restart") && screen.contains("▲ deploy"), "{screen}");
     insta::assert_snapshot!("historys_160x45", screen);
-    driver.keys("/db<enter>");
+    driver.keys("//^shop_db/<enter>");
     let screen = driver.screen(160, 45);
     assert!(!screen.contains("✗ restart") && !screen.contains("▲ deploy"), "{screen}");
 }
@@ -256,7 +256,7 @@ fn limit_history_follows_the_number_of_sampled_tasks() {
 fn service_stays_in_the_usage_view_after_its_only_task_has_failed() {
     let mut c = with_containers(cluster().manager("m1").service("web", 1).service("shop_db", 1));
     let mut driver = sampled(&c);
-    driver.keys("%/db<enter>");
+    driver.keys("%//^shop_db/<enter>");
     let db = c.services[1].id.clone();
     for task in c.tasks.iter_mut().filter(|task| task.service == db) {
         task.state = TaskState::Failed;
@@ -266,7 +266,7 @@ fn service_stays_in_the_usage_view_after_its_only_task_has_failed() {
     let begin = Delta::TasksBegin(list, ListScope::All);
     driver.send_deltas(vec![begin, Delta::Tasks(list, c.tasks.clone()), Delta::TasksEnd(list)]);
     let screen = driver.screen(160, 45);
-    assert!(screen.contains("›shop_db") && screen.contains("not running"), "{screen}");
+    assert!(screen.contains("›✗ shop_db") && screen.contains("not running"), "{screen}");
 }
 
 #[test]

@@ -120,8 +120,8 @@ fn drained_database() -> Cluster {
 fn enter_plans_the_selected_step_and_other_keys_act_on_the_selected_link() {
     let c = drained_database();
     assert_eq!(planned(&c, "7<tab><enter>"), [Target::Node("id-of-n3".into())]);
-    assert_eq!(planned(&c, "7<tab>kf"), []);
-    assert_eq!(planned(&c, "7<tab>kkf"), [service("shop_db")]);
+    assert_eq!(planned(&c, "7<tab>jjjf"), []);
+    assert_eq!(planned(&c, "7<tab>jjf"), [service("shop_db")]);
     let mut driver = Driver::new(&c, true);
     driver.keys("7<tab><enter>");
     assert_eq!(driver.documents_request(), None, "read-only mode plans nothing");

@@ -40,6 +40,8 @@ pub struct DiskUsage {
     pub writable_layers: Option<u64>,
     /// The size of each container's writable layer, by ID.
     pub container_sizes: HashMap<String, u64>,
+    /// The size of each container's log, by short ID.
+    pub log_sizes: HashMap<String, u64>,
     pub build_cache: Option<Vec<CacheRecord>>,
     /// The logs, largest first, or the reason why they could not be measured.
     pub logs: Result<Vec<LogUsage>, String>,

@@ -18,7 +18,7 @@ use crate::{
     shared::{
         error::{UNKNOWN, WithExitCode},
         output::{print, print_notices},
-        table::{format_columns, json_text},
+        table::{Fit, format_columns, json_text},
     },
 };
 use skep_session::{Needs, direct::DirectSession};
@@ -169,7 +169,7 @@ fn image_table(inventory: &Inventory, images: &[SwarmImage]) -> String {
         ];
         rows.push(cells.iter().map(|cell| clean(cell).into_owned()).collect());
     }
-    format_columns(rows)
+    format_columns(rows, Fit::without(&["KEPT", "SERVICES", "NODES", "AGE", "ID"]))
 }
 
 fn node_table(inventory: &Inventory, disks: &[Option<Disk>]) -> String {
@@ -186,7 +186,7 @@ fn node_table(inventory: &Inventory, disks: &[Option<Disk>]) -> String {
         ];
         rows.push(cells.map(|cell| cell.unwrap_or_else(|| "?".to_owned())).to_vec());
     }
-    format_columns(rows)
+    format_columns(rows, Fit::without(&["DISK FREE", "LOGS", "BUILD CACHE", "IMAGES"]))
 }
 
 /// Returns the inventory as JSON, with null for unknown values.

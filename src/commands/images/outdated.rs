@@ -13,7 +13,7 @@ use crate::{
     shared::{
         error::{UNKNOWN, WithExitCode},
         output::{print, print_notices, show_progress},
-        table::{format_columns, json_text},
+        table::{Fit, format_columns, json_text},
     },
 };
 
@@ -107,7 +107,14 @@ fn to_text(checks: &[TagCheck], listing: TagListing) -> String {
         rows.push(row(first, check.version_cells(), &Vec::from_iter(details).join("; ")));
     }
 
-    let mut text = format!("{}\n{}\n", format_columns(rows), summarize_tag_checks(checks));
+    let mut text = format!(
+        "{}\n{}\n",
+        format_columns(
+            rows,
+            Fit::without(&["IMAGE", "MAJOR", "MINOR", "PATCH"]).ending_with_message()
+        ),
+        summarize_tag_checks(checks)
+    );
     let commands: Vec<String> = checks.iter().filter_map(TagCheck::update_command).collect();
     if !commands.is_empty() {
         text += "To update, press U in skep, or run:\n";

@@ -27,7 +27,7 @@ use crate::{
         apply::PlanApplier,
         args::{ApplyArgs, ListArgs, filter_help},
         output::print,
-        table::{format_columns, json_text},
+        table::{Fit, format_columns, json_text},
     },
     snapshot::{network_json, time_json},
 };
@@ -144,8 +144,11 @@ fn listing(
     } else {
         let rows = networks.map(|n| [n.id.as_str(), &n.name, &n.driver, &n.scope]);
         let rows = [["ID", "NAME", "DRIVER", "SCOPE"]].into_iter().chain(rows);
-        format_columns(rows.map(|row| row.map(|cell| clean(cell).into_owned()).into()).collect())
-            .into()
+        format_columns(
+            rows.map(|row| row.map(|cell| clean(cell).into_owned()).into()).collect(),
+            Fit::without(&["DRIVER", "ID", "SCOPE"]),
+        )
+        .into()
     }
 }
 

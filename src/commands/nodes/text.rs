@@ -1,19 +1,29 @@
 //! Formats the node table and the version comparison.
 
 use skep_base::text::{clean, format_age, format_bytes, format_bytes_ratio};
-use skep_cluster::hosts::{VERSION_HEADINGS, version_matrix, version_widths};
+use skep_cluster::{
+    Availability, Node, NodeState,
+    hosts::{VERSION_HEADINGS, version_matrix, version_widths},
+};
 use skep_engine::connect::Transport;
 use skep_session::access::NodeAccess;
 
 use super::NodeRow;
-use crate::shared::table::format_columns;
+use crate::shared::{
+    output::wrap_for_terminal,
+    table::{Fit, format_columns},
+};
 
 /// Formats the node table, followed by any access errors and the version comparison.
 pub fn nodes_text(lines: &[NodeRow]) -> String {
-    let header = ["NODE", "ACCESS", "CPU", "LOAD", "MEMORY FREE", "DISK FREE", "UP"];
+    let header =
+        ["NODE", "ROLE", "STATUS", "ACCESS", "CPU", "LOAD", "MEMORY FREE", "DISK FREE", "UP"];
     let mut table = vec![header.map(str::to_owned).to_vec()];
     table.extend(lines.iter().map(row));
-    let mut out = format_columns(table);
+    let mut out = format_columns(
+        table,
+        Fit::without(&["CPU", "MEMORY FREE", "DISK FREE", "ACCESS", "LOAD", "UP"]),
+    );
     for line in lines {
         let name = clean(&line.node.hostname);
         let text = match (&line.details.access, &line.details.machine) {
@@ -44,9 +54,12 @@ fn row(line: &NodeRow) -> Vec<String> {
         NodeAccess::Ssh { jump: true, .. } => "ssh via manager".to_owned(),
         access => access.label().to_owned(),
     };
+    let role = if line.node.is_leader() { "leader" } else { line.node.role.as_str() };
     let memory = machine.memory.or(Some(line.node.memory).filter(|n| *n > 0));
     vec![
         clean(&line.node.hostname).into_owned(),
+        clean(role).into_owned(),
+        clean(status(&line.node)).into_owned(),
         access,
         line.cpu_share.map_or_else(unknown, |share| format!("{:.0}%", share * 100.0)),
         machine.load.map_or_else(unknown, |load| format!("{:.2}", load[0])),
@@ -54,6 +67,15 @@ fn row(line: &NodeRow) -> Vec<String> {
         free(machine.fullest_disk().map(|d| d.free), machine.fullest_disk().map(|d| d.usable())),
         machine.uptime.map_or_else(unknown, format_age),
     ]
+}
+
+/// Returns the node's state, or its availability if it is up but takes no tasks.
+fn status(node: &Node) -> &str {
+    if node.state == NodeState::Ready && node.availability != Availability::Active {
+        node.availability.as_str()
+    } else {
+        node.state.as_str()
+    }
 }
 
 /// Formats the version table, marking versions that differ from most nodes.
@@ -66,10 +88,10 @@ fn version_table(lines: &[NodeRow]) -> String {
     table.extend(rows.iter().map(|row| row.format_cells(widths).map(|(text, _)| text).to_vec()));
     let mut out = String::from("\n");
     let rows_below_header = [None].into_iter().chain(rows.iter().map(Some));
-    for (line, row) in format_columns(table).lines().zip(rows_below_header) {
+    for (line, row) in format_columns(table, Fit::default()).lines().zip(rows_below_header) {
         out += &format!("{line}\n");
         if let Some(row) = row.filter(|_| rows.len() > 1) {
-            out += &format!("    {}\n", clean(&row.nodes.join(" ")));
+            out += &wrap_for_terminal(&format!("    {}\n", clean(&row.nodes.join(" "))));
         }
     }
     if rows.iter().flat_map(|row| &row.cells).any(|cell| cell.is_outlier) {

@@ -62,11 +62,19 @@ fn write_stdout(text: &str) -> Result<()> {
     check_write(io::stdout().write_all(text.as_bytes()).and_then(|()| flush_stdout()))
 }
 
-fn wrap_for_terminal(text: &str) -> String {
-    let width = if io::stdout().is_terminal() { crossterm::terminal::size().ok() } else { None };
+/// Returns the width of the terminal, or `None` if stdout is redirected.
+pub fn terminal_columns() -> Option<usize> {
+    if !io::stdout().is_terminal() {
+        return None;
+    }
     // A terminal with an unknown size reports 0 columns.
-    let width = width.filter(|(columns, _)| *columns > 0);
-    width.map_or_else(|| text.to_owned(), |(columns, _)| wrap(text, columns.into()))
+    let (columns, _) = crossterm::terminal::size().ok()?;
+    (columns > 0).then_some(columns.into())
+}
+
+/// Word-wraps `text` with a hanging indent, unless stdout is redirected.
+pub fn wrap_for_terminal(text: &str) -> String {
+    terminal_columns().map_or_else(|| text.to_owned(), |columns| wrap(text, columns))
 }
 
 fn wrap(text: &str, columns: usize) -> String {

@@ -21,9 +21,30 @@ use crate::{
     shared::{
         error::{UNKNOWN, WithExitCode},
         output::{check_write, flush_stdout, print, print_notices},
-        table::format_columns,
+        table::{Fit, format_columns},
     },
 };
+
+/// The columns of all tables that give way in a narrow terminal, the most important first.
+const OPTIONAL_COLUMNS: &[&str] = &[
+    "ERROR",
+    "UPDATE STATE",
+    "IMAGE",
+    "EXIT CODE",
+    "DESIRED STATE",
+    "SINCE",
+    "SERVICES",
+    "NODES",
+    "COMPLETED",
+    "COMPLETIONS",
+    "PORTS",
+    "ADDRESS",
+    "ENGINE",
+    "MODE",
+    "STACK",
+    "SUBNETS",
+    "CREATED",
+];
 
 /// The arguments of `skep snapshot`.
 #[derive(Debug, clap::Args)]
@@ -291,7 +312,7 @@ fn cluster_text(cluster: &Value) -> String {
         for row in rows.as_array().into_iter().flatten() {
             lines.push(fields.iter().map(|f| cell(row, f)).collect());
         }
-        out += &format_columns(lines);
+        out += &format_columns(lines, Fit::without(OPTIONAL_COLUMNS));
         out.push('\n');
     };
     table(

@@ -17,7 +17,7 @@ use crate::{
     shared::{
         error::FAILED,
         output::{print, print_notices},
-        table::{format_columns, json_text},
+        table::{Fit, format_columns, json_text},
     },
     snapshot::{service_json, task_json, time_json},
 };
@@ -57,7 +57,7 @@ fn stacks_text(store: &Store, json: bool) -> Output {
                 format!("{}/{}", progress.running, progress.desired),
             ]
         }));
-        format_columns(lines).into()
+        format_columns(lines, Fit::default()).into()
     }
 }
 
@@ -130,18 +130,21 @@ pub(crate) fn services_table<'s>(
         .map(|cell| clean(cell).into_owned())
         .into()
     }));
-    format_columns(lines)
+    format_columns(lines, Fit::without(&["IMAGE", "PORTS", "MODE", "ID"]))
 }
 
 /// Returns the tasks of `services` in that order, then by slot, and the newest first.
 pub(crate) fn sorted_tasks<'s>(store: &'s Store, services: &[ServiceId]) -> Vec<&'s Task> {
-    let mut tasks: Vec<_> = services.iter().flat_map(|id| store.tasks_of(id)).collect();
-    let service_index = |id: &ServiceId| services.iter().position(|service| service == id);
-    tasks.shared_sort_by_key(|task| {
-        let node = task.node.as_ref().filter(|_| task.slot == 0).map(|node| store.hostname(node));
-        (service_index(&task.service), task.slot, node, Reverse(task.created.or(task.since)))
-    });
-    tasks
+    let mut all = Vec::new();
+    for service in services {
+        let mut tasks = Vec::from_iter(store.tasks_of(service));
+        tasks.shared_sort_by_key(|task| {
+            let node = task.node.as_ref().filter(|_| task.slot == 0);
+            (task.slot, node.map(|node| store.hostname(node)), Reverse(task.created.or(task.since)))
+        });
+        all.extend(tasks);
+    }
+    all
 }
 
 pub(crate) fn tasks_table(store: &Store, tasks: &[&Task], now: Timestamp) -> String {
@@ -162,7 +165,7 @@ pub(crate) fn tasks_table(store: &Store, tasks: &[&Task], now: Timestamp) -> Str
         .map(|cell| clean(cell).into_owned())
         .into()
     }));
-    format_columns(lines)
+    format_columns(lines, Fit::without(&["NODE", "AGE", "IMAGE", "DESIRED"]).ending_with_message())
 }
 
 /// Formats the ports of the routing mesh as the docker CLI does, such as `*:80-81->80-81/tcp`.

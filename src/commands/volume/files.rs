@@ -25,7 +25,7 @@ use crate::{
         error::{FAILED, USAGE, WithExitCode},
         job,
         output::{print, print_notices},
-        table::{format_columns, json_text},
+        table::{Fit, format_columns, json_text},
     },
 };
 
@@ -158,7 +158,11 @@ fn table(read: &VolumeRead, listing: &DirectoryListing) -> String {
     let heading = ["MODE", "OWNER", "SIZE", "MODIFIED", "NAME"].map(str::to_owned).to_vec();
     let rows = std::iter::once(heading).chain(listing.files.iter().map(cells));
     let title = format!("{} on {}", read.location(), read.site.name);
-    format!("{}\n{}", clean(&title), format_columns(rows.collect()))
+    format!(
+        "{}\n{}",
+        clean(&title),
+        format_columns(rows.collect(), Fit::without(&["SIZE", "MODIFIED", "OWNER", "MODE"]))
+    )
 }
 
 /// Fields may be added but never renamed.

@@ -30,7 +30,7 @@ use crate::{
         error::{UNKNOWN, WithExitCode},
         output::{print, print_notices},
         removal::NodeRemoval,
-        table::{format_columns, json_text},
+        table::{Fit, format_columns, json_text},
     },
 };
 
@@ -190,7 +190,11 @@ fn listing(nodes: &[NodeId], store: &Store, json: bool) -> Output {
         json_text(&json!({ "volumes": volumes, "skipped": skipped.collect::<Vec<_>>() }))
     } else {
         let heading = ["VOLUME", "NODE", "SIZE", "STATUS", "USED BY"].map(str::to_owned).to_vec();
-        format_columns([heading].into_iter().chain(rows.iter().map(Row::cells)).collect()).into()
+        format_columns(
+            [heading].into_iter().chain(rows.iter().map(Row::cells)).collect(),
+            Fit::without(&["STATUS", "SIZE"]).ending_with_message(),
+        )
+        .into()
     }
 }
 

@@ -154,9 +154,10 @@ impl Engine {
             DiskScope::Full => Some(self.system_df("").await?),
         };
         let full = measured.as_ref().filter(|_| scope == DiskScope::Full);
-        let logs = match host_metrics::log_sizes(self, info).await {
-            Ok(sizes) => Ok(self.log_usage(&sizes).await?),
-            Err(reason) => Err(truncate_message(&reason).into_owned()),
+        let log_sizes = host_metrics::log_sizes(self, info).await;
+        let logs = match &log_sizes {
+            Ok(sizes) => Ok(self.log_usage(sizes).await?),
+            Err(reason) => Err(truncate_message(reason).into_owned()),
         };
         Ok(DiskUsage {
             images: full.map(WireDiskUsage::image_size),
@@ -164,6 +165,7 @@ impl Engine {
             volume_sizes: full.map(WireDiskUsage::volume_sizes).unwrap_or_default(),
             writable_layers: full.map(WireDiskUsage::writable_size),
             container_sizes: full.map(WireDiskUsage::container_sizes).unwrap_or_default(),
+            log_sizes: log_sizes.unwrap_or_default(),
             build_cache: measured.as_ref().map(WireDiskUsage::cache_records),
             logs,
         })

@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, fmt::Write, path::Path, process::Stdio, time::Duration};
 
+use skep_base::text::truncate_message;
 use skep_cluster::hosts::{CpuTime, Disk, Inodes, Machine};
 
 use super::NodeInfo;
@@ -20,6 +21,7 @@ const PRINT_CONTAINERD_ROOT: &str = r#"sed -n "/^ *\[/q; s/^ *root *= *.\([^\"']
 const PRINT_LOG_SIZES: &str = "du -k ./*/*.log* ./*/local-logs/*.log* 2>/dev/null | awk \
     '{size[substr($2, 3, 12)] += $1} END {for (id in size) printf \"%.0f %s\\n\", size[id], id}' | \
     sort -rn | head -n 2000";
+const MAX_BUSY_PROCESSES: usize = 3;
 /// The timeout for a command on the local host.
 const LOCAL_TIMEOUT: Duration = Duration::from_secs(6);
 
@@ -134,14 +136,7 @@ pub(super) async fn log_sizes(
     let command = format!(
         "echo; cd {root}/containers 2>/dev/null && test -r . && echo @logs && {PRINT_LOG_SIZES}"
     );
-    let output = match engine.endpoint() {
-        _ if info.is_simulated => read_simulated(engine).await?,
-        Endpoint::Unix(socket) => {
-            check_local(socket, info).await?;
-            run_local(&command).await?
-        }
-        _ => run_remote(engine, &command).await?,
-    };
+    let output = run(engine, info, &command).await?;
     if !output.lines().any(|line| line == "@logs") {
         return Err(format!("only root can read them. Run: sudo du -hd1 {root}/containers"));
     }
@@ -150,6 +145,31 @@ pub(super) async fn log_sizes(
         Some((id.to_owned(), kilobytes.parse::<u64>().ok()?.checked_mul(1024)?))
     };
     Ok(section(&output, "logs").filter_map(entry).collect())
+}
+
+impl Engine {
+    /// Returns the programs outside containers that use the most CPU on the host of this node, each
+    /// with its percentage of one core. The names are untrusted.
+    pub async fn busy_processes(&self, info: &NodeInfo) -> Vec<(String, u32)> {
+        let output = run(self, info, include_str!("busy_processes.sh")).await.unwrap_or_default();
+        let entry = |line: &str| {
+            let (ticks, name) = line.split_once(' ')?;
+            Some((truncate_message(name).into_owned(), ticks.parse().ok()?))
+        };
+        section(&output, "processes").filter_map(entry).take(MAX_BUSY_PROCESSES).collect()
+    }
+}
+
+/// Runs a shell command on the host of `engine`, whose identity is `info`.
+async fn run(engine: &Engine, info: &NodeInfo, command: &str) -> Result<String, String> {
+    if info.is_simulated {
+        return read_simulated(engine).await;
+    }
+    let Endpoint::Unix(socket) = engine.endpoint() else {
+        return run_remote(engine, command).await;
+    };
+    check_local(socket, info).await?;
+    run_local(command).await
 }
 
 /// Returns the process that listens on `socket` if it is dockerd, or systemd for socket activation.

@@ -239,9 +239,11 @@ fn stored_container(container: ContainerSummary) -> StoredContainer {
         name: truncate_message(name).into(),
         id: id.as_str().into(),
         manager,
-        is_stopped: container
-            .state
-            .is_some_and(|state| matches!(state.as_ref(), "created" | "exited" | "dead")),
+        is_stopped: container.state.is_some_and(|state| match state.as_ref() {
+            // Swarm creates a task's container before it starts the task.
+            "created" => manager != ContainerManager::Swarm,
+            state => matches!(state, "exited" | "dead"),
+        }),
         size: None,
         volumes: volumes.filter(|name| !name.is_empty()).map(Arc::from).collect(),
     }

@@ -8,7 +8,6 @@ use skep_action::plan::{Approved, HostShellPlan, ShellPlan};
 use skep_cluster::{
     ContainerId, NodeId,
     hosts::{NodeFacts, NodeQuery},
-    usage::Sample,
     wiring::{SocketCheck, SocketQuery},
 };
 use skep_engine::TerminalSize;
@@ -25,7 +24,7 @@ use crate::{
         panics::catch_panic, read_node_facts,
     },
     read_errors,
-    sampler::other_containers,
+    sampler::other_containers::{self, OtherUsage},
 };
 
 impl Session {
@@ -68,8 +67,8 @@ impl Session {
         Some(engine.container_network(&container).await.ok()??.exposed_ports)
     }
 
-    /// Samples the running containers of `node` that belong to no task.
-    pub async fn sample_other_containers(self, node: NodeId) -> Option<Vec<(Arc<str>, Sample)>> {
+    /// Samples what runs on `node` apart from its tasks.
+    pub async fn sample_other_containers(self, node: NodeId) -> Option<OtherUsage> {
         other_containers::sample(&self.nodes, &node).await
     }
 

@@ -122,6 +122,7 @@ impl Incident<'_> {
         let mut out = String::new();
         self.summary(&mut out);
         self.findings(&mut out);
+        self.silences(&mut out);
         self.differences(&mut out);
         self.outages(&mut out);
         self.actions(&mut out);
@@ -299,13 +300,34 @@ impl Incident<'_> {
         }
     }
 
+    /// Writes the silences that are in effect, which show who is already working on what.
+    fn silences(&self, out: &mut String) {
+        let mut silences = self.store.silences();
+        silences.retain(|silence| silence.is_active(self.now));
+        if !silences.is_empty() {
+            let _ = writeln!(out, "\n## Silences\n");
+        }
+        for silence in silences {
+            let mut text =
+                format!("{} until {}", silence.scope.describe(), silence.until.format_utc());
+            if !silence.author.is_empty() {
+                text += &format!(", by {}", silence.author);
+            }
+            let mut item = self.escape(&text);
+            if !silence.comment.is_empty() {
+                item += &format!(": {}", self.inline_code(&silence.comment));
+            }
+            let _ = writeln!(out, "- {item}");
+        }
+    }
+
     /// Writes the chain from the effect of an open problem to its cause, if it
     /// spans several objects.
     fn chain(&self, out: &mut String, problem: &Arc<Problem>) {
         let cx = Context::new(self.store, self.now, self.thresholds);
         let chain = Chain::new(&cx, problem, &Target::Cluster);
         if is_open(problem) && (chain.links.len() > 1 || !problem.leads.is_empty()) {
-            *out += &self.code_block(|page| page.add_chain(&chain));
+            *out += &self.code_block(|page| page.add_incident(&chain, &[]));
         }
     }
 

@@ -27,7 +27,12 @@ pub(super) fn with_crash_reason(finding: Finding, s: &ServiceContext<'_>, task: 
     let store = s.cx.store;
     if let Some(error) = store.crash_reason(task) {
         let finding = finding.explanation("The process logged an error and exited.");
-        let finding = with_stated_error(finding, s, error);
+        let exit = finding.wording.brief.clone();
+        let mut finding = with_stated_error(finding, s, error);
+        // A row cuts the end of the short form, so the kind of error precedes the exit code.
+        if let Some((kind, exit)) = error.kind.zip(exit) {
+            finding.wording.brief = Some(format!("{} ({exit})", kind.label()));
+        }
         return with_mount_owner(finding, s, task, error);
     }
 

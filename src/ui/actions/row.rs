@@ -44,6 +44,7 @@ impl Action {
             (ActionKind::OpenMoreLogs, Problems) => "view logs of all affected services",
             (ActionKind::OpenMoreLogs, _) => "view logs of the whole stack",
             (ActionKind::Filter, KeyContext::Page) => "search the page",
+            (ActionKind::Copy, Problems) => "copy the error",
             (ActionKind::Mark, Log) => "select a range of lines",
             (ActionKind::Mark, _) => "mark for bulk actions",
             (ActionKind::Enter, Log) => "expand the line",
@@ -93,7 +94,12 @@ pub(super) fn open_view(view: View) -> Action {
         kind: ActionKind::GoTo(view),
         id: kind.id,
         keys: kind.keys,
-        description: kind.name,
+        description: match view {
+            View::Usage => "Usage: sort the list by memory",
+            View::Map => "Map: the last tab of Nodes",
+            View::Errors => "Errors: the second tab of Problems",
+            _ => kind.name,
+        },
         contexts,
         ..DEFAULTS
     }

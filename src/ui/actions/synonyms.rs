@@ -34,6 +34,8 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("color", "theme"),
     ("colors", "theme"),
     ("check", "problems"),
+    ("changed", "changes"),
+    ("timeline", "events"),
     ("df", "nodes"),
     ("snapshot", "overview"),
     ("service ls", "services"),

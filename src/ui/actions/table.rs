@@ -344,7 +344,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             kind: ActionKind::Mute,
             id: "mute",
             keys: &["m"],
-            description: "mute a problem locally (1h, 8h, off)",
+            description: "mute a problem for yourself (toggle)",
             footer: Some("mute"),
             contexts: &[Problems],
             requires: Problem,
@@ -466,7 +466,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             kind: ActionKind::History,
             id: "history",
             keys: &["h"],
-            description: "toggle task history",
+            description: "show or hide the task history",
             contexts: LIST_VIEWS,
             requires: Rows,
             ..DEFAULTS
@@ -688,7 +688,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             kind: ActionKind::NextPane,
             id: "next-pane",
             keys: &["Tab"],
-            description: "next pane",
+            description: "next pane, starting with the preview",
             contexts: SCREENS_AND_WALL,
             ..DEFAULTS
         },
@@ -712,17 +712,17 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             kind: ActionKind::PreviousTab,
             id: "previous-tab",
             keys: &[","],
-            description: "previous tab of the preview",
-            contexts: &[Table, Events],
+            description: "previous tab",
+            contexts: LIST_VIEWS,
             ..DEFAULTS
         },
         Action {
             kind: ActionKind::NextTab,
             id: "next-tab",
             keys: &["."],
-            description: "next tab of the preview",
+            description: "next tab",
             footer: Some("tabs"),
-            contexts: &[Table, Events],
+            contexts: LIST_VIEWS,
             ..DEFAULTS
         },
         Action {
@@ -840,7 +840,7 @@ pub static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
             kind: ActionKind::Prune,
             id: "prune",
             keys: &["K"],
-            description: "free disk space (Nodes and Images)",
+            description: "free disk space, or remove the selected items",
             footer: Some("prune"),
             contexts: &[Table],
             writes: true,

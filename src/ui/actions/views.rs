@@ -28,7 +28,6 @@ macro_rules! kinds {
             Volumes: volumes, "volumes", "Volumes", ["vol", "volume"], [];
             Containers: containers, "containers", "Containers", ["co", "container"], [];
             Forwards: forwards, "forwards", "Forwards", ["pf", "forward"], [];
-            Usage: usage, "usage", "Usage", [], ["%"];
             Map: map, "map", "Map", [], ["M"];
             All: all, "all", "All kinds", ["kinds"], ["0"];
             #[cfg(test)]
@@ -76,11 +75,13 @@ macro_rules! views {
                 $(#[$attr])*
                 $view,
             )*
+            /// A list that is sorted by memory. It has no screen of its own.
+            Usage,
         }
 
         impl View {
             /// All views, in the order of their keys.
-            pub const ALL: &'static [Self] = &[Self::Overview, $($(#[$attr])* Self::$view),*];
+            pub const ALL: &'static [Self] = &[Self::Overview, $($(#[$attr])* Self::$view,)* Self::Usage];
 
             /// Returns the view's names and key bindings.
             pub const fn kind(self) -> &'static ScreenKind {
@@ -88,6 +89,7 @@ macro_rules! views {
                     Self::Overview => {
                         &ScreenKind { id: "overview", name: "Overview", aliases: &["ov"], keys: &["1"] }
                     }
+                    Self::Usage => &ScreenKind { id: "usage", name: "Usage", aliases: &[], keys: &["%"] },
                     $($(#[$attr])* Self::$view => &ScreenKind {
                         id: $id,
                         name: $name,
@@ -149,6 +151,16 @@ impl View {
     /// Returns the display name.
     pub fn name(self) -> &'static str {
         self.kind().name
+    }
+
+    /// Returns the view of which this one is a tab or an order, or else the view itself.
+    pub fn host(self) -> Self {
+        match self {
+            Self::Usage => Self::Services,
+            Self::Map => Self::Nodes,
+            Self::Errors => Self::Problems,
+            view => view,
+        }
     }
 
     /// Looks up a view by name or alias, ignoring case.

@@ -20,7 +20,7 @@ type LineError = (usize, String);
 /// # Errors
 /// Returns the line number and a message for the first invalid setting.
 pub fn customize(file: &ConfigFile, keymap: &mut Keymap) -> Result<Customization, LineError> {
-    let screens = Screens::new(View::Overview);
+    let screens = Screens::new();
     let mut plugins = Vec::new();
     for config in &file.plugins {
         let plugin = resolve_plugin(config, &plugins, &screens, keymap)
@@ -86,11 +86,12 @@ fn resolve_plugin(
 /// because each of its panes counts as the view that it shows.
 fn resolve_views(names: &[Located<String>]) -> Result<Vec<View>, LineError> {
     let nameable = || View::ALL.iter().copied().filter(|view| *view != View::Overview);
-    let lists = || nameable().filter(|view| *view != View::Logs);
+    let lists = || nameable().filter(|view| !matches!(view, View::Logs | View::Usage));
     let mut views = Vec::new();
     for Located { value, line } in names {
         match View::from_name(value) {
             Some(View::All) => views.extend(lists()),
+            Some(View::Usage) => views.push(View::Services),
             Some(view) if view != View::Overview => views.push(view),
             _ => {
                 let available = view_names(nameable());
@@ -140,7 +141,12 @@ fn resolve_columns(
     }
     let mut layout = Vec::from_iter(choices.status_column());
     for Located { value, line } in &entries.value {
-        let column = choices.resolve(value).map_err(|reason| (*line, reason))?;
+        let name = match (view, value.as_str()) {
+            (View::Usage, "service") => "name",
+            (View::Usage, "tasks") => "replicas",
+            (_, name) => name,
+        };
+        let column = choices.resolve(name).map_err(|reason| (*line, reason))?;
         if layout.contains(&column) {
             return Err((*line, format!("'{value}' is listed twice")));
         }

@@ -69,7 +69,8 @@ fn suggestion(state: ScreenState<'_>) -> Option<(String, ActionKind, &str)> {
             return Some(("No problems".into(), ActionKind::NextIncident, "see the next incident"));
         }
         let usage = ActionKind::GoTo(View::Usage);
-        return (view != View::Usage).then(|| ("No problems".into(), usage, "see resource usage"));
+        return (!state.screens.shows_usage)
+            .then(|| ("No problems".into(), usage, "see resource usage"));
     };
     // The daily loop: select the service, read its log and its changes, and act by key.
     let preview = &state.screens.preview;

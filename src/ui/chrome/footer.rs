@@ -11,7 +11,7 @@ use skep_cluster::{Availability, Subject};
 use skep_config::Slot;
 
 use crate::{
-    actions::{ACTIONS, ActionKind, action},
+    actions::{ACTIONS, ActionKind, KeyContext, action},
     pane::clear,
     screen::{availability::is_rotation, screen_state::ScreenState},
     state::cluster::Cluster,
@@ -32,14 +32,17 @@ enum Priority {
     Normal,
     Raised,
     High,
-    /// The filters and the palette, which lead to everything else.
+    /// The filters, the tabs and the palette, which lead to everything else.
     Essential,
 }
 
 impl Priority {
     fn of(action: ActionKind) -> Self {
         match action {
-            ActionKind::Filter | ActionKind::OnlySeverity | ActionKind::Palette => Self::Essential,
+            ActionKind::Filter
+            | ActionKind::OnlySeverity
+            | ActionKind::Palette
+            | ActionKind::NextTab => Self::Essential,
             ActionKind::Create => Self::Low,
             ActionKind::Shell | ActionKind::BrowseVolume | ActionKind::Prune => Self::Raised,
             ActionKind::Activate
@@ -47,7 +50,6 @@ impl Priority {
             | ActionKind::Scale
             | ActionKind::Update
             | ActionKind::OpenLogs
-            | ActionKind::NextTab
             | ActionKind::Rollback => Self::High,
             _ => Self::Normal,
         }
@@ -84,7 +86,8 @@ pub(crate) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
         None => ACTIONS
             .iter()
             .filter(|a| {
-                (a.footer.is_some() || offers_removal && a.kind == ActionKind::Remove)
+                let has_label = a.footer.is_some() || screen.footer_label(a.kind).is_some();
+                (has_label || offers_removal && a.kind == ActionKind::Remove)
                     && state.is_available(a)
             })
             .map(|a| match a.kind {
@@ -129,8 +132,14 @@ pub(crate) fn draw(state: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
         {
             key = format!(" {previous}{key}");
         }
-        let label = format!("{} ", screen.footer_label(action).unwrap_or(label));
-        Some(KeyHint { priority: Priority::of(action), key, label })
+        let own_label = screen.footer_label(action);
+        let priority = match action {
+            ActionKind::Enter if own_label.is_some() => Priority::High,
+            // The key of a problem's fix matters more than the tab that its title already shows.
+            ActionKind::NextTab if context == KeyContext::Problems => Priority::Raised,
+            _ => Priority::of(action),
+        };
+        Some(KeyHint { priority, key, label: format!("{} ", own_label.unwrap_or(label)) })
     };
     let mut hints: Vec<KeyHint> = offered.into_iter().filter_map(key_hint).collect();
     drop_until_fit(&mut hints, usize::from(area.width).saturating_sub(used + hint_width));

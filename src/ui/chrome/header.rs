@@ -395,13 +395,10 @@ fn problem_line(cluster: &Cluster, available: usize) -> Line<'static> {
         available.saturating_sub(used + 4)
     };
     let names = &cluster.model.names;
-    let short_width = text::width(&format::short_message(worst, names, usize::MAX));
-    // The end of the line may be cut off, so the cause must not be there.
-    let cause_first =
-        worst.cause_first_message().map(|message| format::with_short_names(worst, &message, names));
-    let message_width = match &cause_first {
-        Some(message) => text::width(message),
-        None => text::width(&format::message(worst, names)).min(short_width),
+    let message_width = match format::with_cause(worst, names, usize::MAX) {
+        Some(message) => text::width(&message),
+        None => text::width(&format::message(worst, names))
+            .min(text::width(&format::short_message(worst, names, usize::MAX))),
     };
     // The demo has a line of its own that names the next key.
     let hint = if cluster.settings.is_demo {
@@ -413,10 +410,8 @@ fn problem_line(cluster: &Cluster, available: usize) -> Line<'static> {
     let tail = tails.iter().find(|tail| message_width <= available(tail)).unwrap_or(&tails[2]);
     let available = available(tail);
     let (since, more, key) = *tail;
-    let message = match cause_first {
-        Some(message) => names.fit_services_in(&message, available),
-        None => format::fit_message(worst, names, available),
-    };
+    let message = format::with_cause(worst, names, available)
+        .unwrap_or_else(|| format::fit_message(worst, names, available));
     let style = cluster.style(format::slot(worst.severity));
     let mut line = Line::from(Span::styled(format!(" {glyph} "), style));
     line.extend(format::emphasize(worst, &text::truncate(&message, available), cluster));

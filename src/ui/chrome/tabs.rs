@@ -54,7 +54,7 @@ impl Tab {
 fn tabs(state: ScreenState<'_>, width: u16) -> Vec<Tab> {
     let cluster = state.cluster;
     let current = state.multi_cluster.active.map(MultiClusterView::action);
-    let current = current.unwrap_or(ActionKind::GoTo(state.screens.view));
+    let current = current.unwrap_or(ActionKind::GoTo(state.screens.main_view()));
     let has_several_endpoints =
         cluster.others.open.len() > 1 || cluster.connection().managers.len() > 1;
     let tab = |(action, drop_priority)| {

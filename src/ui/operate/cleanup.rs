@@ -2,10 +2,16 @@
 
 use std::sync::Arc;
 
-use skep_action::plan::cleanup::{ApprovedCleanup, CleanupPlan, CleanupProgress};
+use skep_action::plan::UpdateFlags;
+use skep_action::plan::cleanup::{
+    ApprovedCleanup, Candidate, CleanupPlan, CleanupProgress, RemovalRefusal,
+};
 use skep_base::{sort::SharedSort, text::pluralize};
-use skep_cluster::{ContainerId, NodeId, Subject};
-use skep_session::{Command, Reply, Session, StorageEvent};
+use skep_cluster::{
+    ContainerId, NodeId, ServiceId, Subject,
+    hosts::{ROTATION_FLAGS, StoredContainer, StoredVolume},
+};
+use skep_session::{Command, Reply, Session, StorageEvent, lifecycle::Intent};
 
 use crate::{
     operate::Operator,
@@ -14,7 +20,10 @@ use crate::{
         prune_marks::PruneMarks,
         review::{CleanupReview, PruneRequest, PruneReview},
     },
-    state::{cluster::Cluster, operations::CleanupOperation, storage::DiskMeasurement},
+    state::{
+        cluster::Cluster, disk_contents::DiskContents, operations::CleanupOperation,
+        storage::DiskMeasurement,
+    },
 };
 
 impl Operator<'_> {
@@ -33,6 +42,94 @@ impl Operator<'_> {
             nodes.extend(self.cluster.model.live().nodes().map(|node| node.id.clone()));
         }
         self.read_for_prune(PruneRequest { nodes, ..PruneRequest::default() });
+    }
+
+    /// Plans the removal of the selected containers or volumes. A volume is removed from `node`, or
+    /// else from all nodes that have it.
+    pub(crate) fn prune_selected(&mut self, selection: &[Subject], node: Option<NodeId>) {
+        if selection.is_empty() {
+            return self.cluster.show_toast("Nothing is selected.");
+        }
+        if !self.can_start_cleanup() {
+            return;
+        }
+        let (nodes, has_volumes) = match (&selection[0], node) {
+            (Subject::Container(node, _), _) => (vec![node.clone()], false),
+            (_, Some(node)) => (vec![node], true),
+            (_, None) => (self.nodes_with_volumes(selection), true),
+        };
+
+        let selection = selection.to_vec();
+        let data =
+            self.cluster.stream(Session::volumes_and_containers, (nodes.clone(), has_volumes));
+        self.wait_for_storage(Waiting::new("Measuring", "the selection"), data, move |operator| {
+            let mut candidates = Vec::new();
+            let mut refusals = Vec::new();
+            for result in nodes.iter().flat_map(|node| operator.candidates_on(node, &selection)) {
+                match result {
+                    Ok(candidate) => candidates.push(candidate),
+                    Err(refusal) => refusals.push(format!("{refusal}.")),
+                }
+            }
+            if let Some(first) = refusals.first() {
+                let others =
+                    (refusals.len() > 1).then(|| format!(" {} more stay too.", refusals.len() - 1));
+                operator.cluster.show_sticky_toast(first.clone() + &others.unwrap_or_default());
+            } else if candidates.is_empty() {
+                operator.cluster.show_sticky_toast("No reachable node has what is selected.");
+            }
+            if !candidates.is_empty() {
+                let plan = CleanupPlan::remove_candidates(operator.cluster.no, &candidates);
+                operator.review(CleanupReview::new(plan), None);
+            }
+        });
+    }
+
+    /// Returns the nodes that are known to have one of the volumes in `selection`.
+    fn nodes_with_volumes(&self, selection: &[Subject]) -> Vec<NodeId> {
+        let is_selected =
+            |volume: &StoredVolume| selection.contains(&Subject::Volume(volume.name.clone()));
+        let volumes = &self.cluster.model.storage.volumes;
+        let mut nodes = self.cluster.listed_nodes();
+        nodes.retain(|node| volumes.on(node).unwrap_or_default().iter().any(is_selected));
+        nodes
+    }
+
+    /// Returns a candidate for each selected object on `node`, or the reason why it has to stay.
+    fn candidates_on(
+        &self,
+        node: &NodeId,
+        selection: &[Subject],
+    ) -> Vec<Result<Candidate, RemovalRefusal>> {
+        let model = &self.cluster.model;
+        let Some(Ok(containers)) = model.storage.containers.get(node) else { return Vec::new() };
+        let mut candidates = Vec::new();
+        for container in containers {
+            if selection.contains(&Subject::Container(node.clone(), (*container.id).into())) {
+                let measured = self.with_measured_size(node, container);
+                candidates.push(Candidate::of_container(node, &measured, model.live()));
+            }
+        }
+        for volume in model.storage.volumes.on(node).unwrap_or_default() {
+            if selection.contains(&Subject::Volume(volume.name.clone())) {
+                candidates.push(Candidate::of_volume(node, volume, containers, model.live()));
+            }
+        }
+        candidates
+    }
+
+    /// Returns `container` with a size that includes its log, if the node's disk has been measured.
+    fn with_measured_size(&self, node: &NodeId, container: &StoredContainer) -> StoredContainer {
+        let contents = DiskContents::of(node, &self.cluster.model);
+        let (layer, log) = contents.map(|disk| disk.sizes_of(&container.id)).unwrap_or_default();
+        let size = container.size.or(layer).into_iter().chain(log).reduce(u64::saturating_add);
+        StoredContainer { size, ..container.clone() }
+    }
+
+    /// Plans the update that turns on the rotation of a service's log.
+    pub(crate) fn plan_log_rotation(&mut self, service: ServiceId) {
+        let flags = ROTATION_FLAGS.map(|(flag, value)| (flag, value.to_owned()));
+        self.read_and_plan(vec![service.into()], Intent::Flags(UpdateFlags::from_pairs(&flags)));
     }
 
     /// Reads the nodes of `request`, and then plans their prune.
@@ -95,9 +192,7 @@ impl Operator<'_> {
         let [Subject::Volume(name)] = selection else {
             return self.cluster.show_toast("Select a single volume. Esc clears the marks.");
         };
-        let volumes = &self.cluster.model.storage.volumes;
-        let mut nodes = self.cluster.listed_nodes();
-        nodes.retain(|node| volumes.on(node).unwrap_or_default().iter().any(|v| v.name == *name));
+        let nodes = self.nodes_with_volumes(selection);
         if nodes.is_empty() {
             return self.cluster.show_toast(format!("No reachable node has the volume {name}."));
         }
@@ -105,7 +200,7 @@ impl Operator<'_> {
     }
 
     /// Reads `nodes` again, and then plans the removal of a volume from one of them.
-    pub(super) fn remove_copy(&mut self, name: Arc<str>, nodes: Vec<NodeId>) {
+    pub(crate) fn remove_copy(&mut self, name: Arc<str>, nodes: Vec<NodeId>) {
         if !self.can_start_cleanup() {
             return;
         }
@@ -146,6 +241,7 @@ impl Operator<'_> {
         let containers = listing.ok_or("The node was not read.")?.as_ref()?;
         let container = containers.iter().find(|container| *container.id == *id.as_str());
         let container = container.ok_or("The container no longer exists.")?;
+        let container = &self.with_measured_size(node, container);
         CleanupPlan::remove_container(self.cluster.no, node, container, self.cluster.model.live())
             .map_err(|refusal| format!("{refusal}."))
     }

@@ -20,7 +20,7 @@ impl Operator<'_> {
         self.open_browser(name, self.copies_of(name));
     }
 
-    pub(super) fn browse_copy(&mut self, name: &str, node: &NodeId) {
+    pub(crate) fn browse_copy(&mut self, name: &str, node: &NodeId) {
         let mut copies = self.copies_of(name);
         copies.retain(|copy| copy.site.id == *node);
         self.open_browser(name, copies);

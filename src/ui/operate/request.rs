@@ -1,8 +1,7 @@
 //! Performs the step of an operation that a popup asks for.
 
-use skep_action::plan::{Change, UpdateFlags};
-use skep_cluster::{Subject, hosts::ROTATION_FLAGS};
-use skep_session::lifecycle::Intent;
+use skep_action::plan::Change;
+use skep_cluster::Subject;
 
 use crate::{actions::ActionKind, operate::Operator, popup::request::OperatorRequest};
 
@@ -39,14 +38,6 @@ impl Operator<'_> {
             OperatorRequest::MarkForPrune(request) => self.read_for_marking(request),
             OperatorRequest::PlanSilence(request) => self.plan_silence(request),
             OperatorRequest::ReadVolume(read) => self.read_volume(read),
-            OperatorRequest::BrowseCopy(name, node) => self.browse_copy(&name, &node),
-            OperatorRequest::RemoveCopy(name, node) => self.remove_copy(name, vec![node]),
-            OperatorRequest::PlanLogRotation(service) => {
-                let flags = UpdateFlags::from_pairs(
-                    &ROTATION_FLAGS.map(|(flag, value)| (flag, value.to_owned())),
-                );
-                self.read_and_plan(vec![service.into()], Intent::Flags(flags));
-            }
             OperatorRequest::OpenForward(plan) => self.open_forward(plan),
             OperatorRequest::Review(review) => self.show_review(review, None),
 

@@ -50,6 +50,7 @@ impl Operator<'_> {
             [] => self.cluster.show_toast("Nothing is selected to remove."),
             [Subject::Volume(_), ..] => self.remove_volume(selection),
             [Subject::Container(node, id)] => self.remove_container(node, id),
+            [Subject::Container(..), ..] => self.prune_selected(selection, None),
             [Subject::Node(_), ..] => self.plan(selection, Change::Node(NodeChange::Remove)),
             _ => self.plan(selection, Change::Remove),
         }

@@ -1,6 +1,4 @@
-//! A list with a cursor, for a popup whose rows are no objects of the Swarm.
-
-use std::{cell::Cell, ops::Range};
+//! Draws everything around the rows of a list: its border, its title and its notes.
 
 use ratatui::{
     Frame,
@@ -10,79 +8,58 @@ use ratatui::{
 use skep_config::Slot;
 
 use crate::{
-    pane::draw_lines,
-    state::cluster::Cluster,
-    table::rows::Navigable,
-    widget::{cursor, scrollbar},
+    pane::{draw_border, draw_empty, draw_notes, title},
+    screen::Cx,
+    table::{Row, Table},
 };
 
-/// The position in a list.
-#[derive(Clone, Debug)]
-pub(crate) struct Cursor {
-    pub index: usize,
-    pub len: usize,
-    first_visible: Cell<usize>,
-    visible_rows: Cell<usize>,
+/// What a pane shows about its table.
+#[derive(Default)]
+pub(crate) struct ListPane<'a> {
+    /// The title, whose first word names the objects in the plural.
+    pub name: &'a str,
+    /// What the title adds after the count.
+    pub remark: Option<String>,
+    /// True if the objects have not been listed, so that the title has no count.
+    pub is_unknown: bool,
+    /// The number of objects in the title, if that differs from the table's total.
+    pub total: Option<usize>,
+    /// The message for a list that has no objects.
+    pub empty_message: &'a str,
+    /// The searchable fields, as listed when a filter matches nothing.
+    pub search_fields: &'static str,
+    /// The lines below the rows.
+    pub notes: &'a [(String, Slot)],
 }
 
-impl Cursor {
-    pub fn new(len: usize) -> Self {
-        Self { index: 0, len, first_visible: Cell::new(0), visible_rows: Cell::new(0) }
-    }
+impl ListPane<'_> {
+    /// Draws the pane. Returns the area for the rows, or `None` if there are none to draw.
+    pub fn draw<R: Row>(
+        &self,
+        table: &Table<R>,
+        cx: Cx<'_>,
+        frame: &mut Frame<'_>,
+        area: Rect,
+    ) -> Option<Rect> {
+        let cluster = cx.cluster;
+        let mut heading = if self.is_unknown {
+            Line::styled(format!(" {} ? ", self.name), cluster.style(Slot::Title))
+        } else {
+            let total = self.total.unwrap_or(table.total);
+            title(cluster, self.name, table.rows().len(), total, &table.filter)
+        };
+        if let Some(remark) = &self.remark {
+            heading.push_span(Span::styled(format!("· {remark} "), cluster.style(Slot::Dim)));
+        }
+        let inner = draw_border(cluster, frame, area, heading, cx.focused);
+        let inner = draw_notes(cluster, frame, inner, self.notes);
+        if !table.rows().is_empty() {
+            return Some(inner);
+        }
 
-    /// Returns this position in a list that now has `len` rows.
-    pub fn within(&self, len: usize) -> Self {
-        Self { index: self.index.min(len.saturating_sub(1)), len, ..self.clone() }
+        let noun = self.name.split([' ', ',']).next().unwrap_or_default().to_lowercase();
+        let hidden = table.hidden_rows(&noun, self.search_fields);
+        draw_empty(cluster, frame, inner, hidden, self.empty_message);
+        None
     }
-
-    /// Scrolls to where `drawn` has been drawn.
-    pub fn keep_window_of(&self, drawn: &Self) {
-        self.first_visible.set(drawn.first_visible.get());
-        self.visible_rows.set(drawn.visible_rows.get());
-    }
-
-    /// Scrolls as little as possible to show the cursor in `rows`, and returns the visible range.
-    pub fn window(&self, rows: usize) -> Range<usize> {
-        let first =
-            self.first_visible.get().max((self.index + 1).saturating_sub(rows)).min(self.index);
-        self.first_visible.set(first);
-        self.visible_rows.set(rows);
-        first..self.len.min(first + rows)
-    }
-}
-
-impl Navigable for Cursor {
-    fn step(&mut self, delta: isize) {
-        self.index = self.index.saturating_add_signed(delta).min(self.len.saturating_sub(1));
-    }
-
-    fn jump(&mut self, to_top: bool) {
-        self.index = if to_top { 0 } else { self.len.saturating_sub(1) };
-    }
-
-    fn page_size(&self) -> usize {
-        self.visible_rows.get()
-    }
-}
-
-/// Draws a heading and the visible rows of a list. `row` returns the cells of one row.
-pub(crate) fn draw_list(
-    cluster: &Cluster,
-    frame: &mut Frame<'_>,
-    area: Rect,
-    (heading, position): (String, &Cursor),
-    row: impl Fn(usize) -> Vec<Span<'static>>,
-) {
-    let rows = Rect { y: area.y + 1, height: area.height.saturating_sub(1), ..area };
-    let visible = position.window(rows.height.into());
-    let mut lines = vec![Line::styled(format!("  {heading}"), cluster.style(Slot::Dim))];
-    for index in visible.clone() {
-        let is_selected = index == position.index;
-        let marker =
-            Span::styled(if is_selected { "› " } else { "  " }, cluster.style(Slot::Focus));
-        let line = Line::from_iter(std::iter::once(marker).chain(row(index)));
-        lines.push(if is_selected { cursor::highlight(line, cluster.theme()) } else { line });
-    }
-    draw_lines(frame, area, lines);
-    scrollbar::draw(frame.buffer_mut(), rows, visible, position.len);
 }

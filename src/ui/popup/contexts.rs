@@ -1,22 +1,22 @@
 //! Lists the Docker contexts and configured clusters that can be opened alongside the current ones.
 
 use crossterm::event::{KeyCode, KeyEvent};
-use ratatui::{
-    Frame,
-    layout::Rect,
-    text::{Line, Span},
-};
+use ratatui::{Frame, layout::Rect, text::Line};
 use skep_config::Slot;
 
 use crate::{
-    pane::{clear, draw_border, draw_lines},
+    pane::{clear, draw_border, draw_lines, draw_rows_with_staleness},
     popup::{
-        behavior::{Placement, PopupBehavior, Reaction, move_cursor, title},
+        behavior::{Placement, PopupBehavior, Reaction, key_hints, move_cursor, title},
         request::PopupRequest,
     },
     screen::screen_state::ScreenState,
     state::{cluster::Cluster, other_clusters::AvailableCluster},
-    widget::{cursor, text},
+    table::{
+        Table,
+        columns::{Cell, Column, column},
+    },
+    widget::text,
 };
 
 /// Rows reserved for the full status of the selected entry.
@@ -25,21 +25,35 @@ const DETAIL_ROWS: u16 = 2;
 /// The state of the context list.
 #[derive(Debug, Default)]
 pub struct Contexts {
-    /// Index of the selected row.
-    selected: usize,
+    table: Table<usize>,
 }
 
+/// An entry with its status and the color of that.
+type ContextRow = (AvailableCluster, String, Slot);
+
+const COLUMNS: &[Column<ContextRow>] = &[
+    column("NAME", 4..=24).cells(|(entry, ..), _| Cell::name(&*entry.name, Slot::Title)),
+    column("SOURCE", 6..=6).priority(4).cells(|(entry, ..), _| Cell::dim(entry.source)),
+    column("ENDPOINT", 16..=60).priority(1).cells(|(entry, ..), _| Cell::dim(&*entry.endpoint)),
+    column("STATUS", 22..=300).cells(|(_, status, slot), _| Cell::new(&**status, *slot)),
+];
+
 impl PopupBehavior for Contexts {
+    fn receive(&mut self, cluster: &mut Cluster) {
+        let count = cluster.others.available_clusters.len();
+        self.table.set_rows((0..count).collect(), count, 0, cluster.now());
+    }
+
     fn key(&mut self, key: &KeyEvent, view_state: ScreenState<'_>) -> Reaction {
         let entries = &view_state.cluster.others.available_clusters;
-        if let Some(selected) = move_cursor(key, self.selected, entries.len()) {
-            self.selected = selected;
+        if let Some(selected) = move_cursor(key, self.table.index(), entries.len()) {
+            self.table.move_to(selected);
         }
         match key.code {
             KeyCode::Esc | KeyCode::Char('q') => return Reaction::Cancel,
             KeyCode::Enter => {
                 // Refuse to open an unreachable cluster, because it could not be closed again.
-                let entry = entries.get(self.selected);
+                let entry = entries.get(self.table.index());
                 let entry = entry.filter(|entry| {
                     is_open(view_state.cluster, entry)
                         || !matches!(entry.probe_result, Some(Err(_)))
@@ -62,15 +76,8 @@ impl PopupBehavior for Contexts {
         clear(cluster, frame, area);
         let inner = draw_border(cluster, frame, area, title(cluster, "Contexts"), true);
         let keys = [("j k", "move"), ("Enter", "open"), ("Esc", "back")];
-        let keys: Vec<Span<'_>> = keys
-            .into_iter()
-            .flat_map(|(key, label)| {
-                let label = Span::styled(format!("{label} "), cluster.style(Slot::Dim));
-                [Span::styled(format!(" {key} "), cluster.style(Slot::Key)), label]
-            })
-            .collect();
         let footer = Rect { y: inner.bottom().saturating_sub(1), height: 1, ..inner };
-        frame.render_widget(Line::from(keys), footer);
+        frame.render_widget(key_hints(cluster, &keys), footer);
         let body = Rect { height: inner.height.saturating_sub(1 + DETAIL_ROWS), ..inner };
         let entries = &cluster.others.available_clusters;
         if entries.is_empty() {
@@ -78,50 +85,21 @@ impl PopupBehavior for Contexts {
                 config file.";
             return frame.render_widget(Line::styled(message, cluster.style(Slot::Dim)), body);
         }
-        let column_width = |field: fn(&AvailableCluster) -> &str, max: usize| {
-            entries
-                .iter()
-                .map(|entry| text::width(&text::clean(field(entry))))
-                .max()
-                .unwrap_or(0)
-                .min(max)
-        };
-        let width = body.width as usize;
-        let name = column_width(|entry| &entry.name, 20);
-        let endpoint = column_width(|entry| &entry.endpoint, (width / 3).max(16));
-        let rest = width.saturating_sub(2 + name + 2 + 6 + 2 + endpoint + 2);
-        let rows = body.height as usize;
-        let from = (self.selected + 1).saturating_sub(rows);
-        for (row, entry) in entries.iter().enumerate().skip(from).take(rows) {
-            let row_area = Rect { y: body.y + (row - from) as u16, height: 1, ..body };
+        let width = usize::from(body.width);
+        let rows = Vec::from_iter(entries.iter().map(|entry| {
             let (message, slot) = status(cluster, entry);
-            let cell = |message: &str, column_width: usize| {
-                let message = text::clean(message);
-                let message = text::truncate(&message, column_width);
-                format!(
-                    "{message}{}  ",
-                    " ".repeat(column_width.saturating_sub(text::width(&message)))
-                )
-            };
-            let line = Line::from(vec![
-                Span::styled(
-                    if row == self.selected { "› " } else { "  " },
-                    cluster.style(Slot::Focus),
-                ),
-                Span::styled(cell(&entry.name, name), cluster.style(Slot::Title)),
-                Span::styled(cell(entry.source, 6), cluster.style(Slot::Dim)),
-                Span::styled(cell(&entry.endpoint, endpoint), cluster.style(Slot::Dim)),
-                Span::styled(
-                    text::truncate(&text::clean(message), rest).into_owned(),
-                    cluster.style(slot),
-                ),
-            ]);
-            frame.render_widget(line, row_area);
-            if row == self.selected {
-                cursor::draw(row_area, cluster.theme(), frame.buffer_mut());
-            }
-        }
-        let Some(entry) = entries.get(self.selected) else { return };
+            (entry.clone(), message.to_owned(), slot)
+        }));
+        draw_rows_with_staleness(
+            cluster,
+            frame,
+            body,
+            (&self.table, COLUMNS, true),
+            false,
+            |row| rows.get(*row),
+        );
+
+        let Some(entry) = entries.get(self.table.index()) else { return };
         let (message, slot) = status(cluster, entry);
         let message = text::clean(message);
         let lines = text::wrap_words(&message, width).take(DETAIL_ROWS as usize);

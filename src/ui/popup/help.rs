@@ -23,7 +23,7 @@ use crate::{
         pages::stats,
     },
     screen::{availability::is_rotation, screen_state::ScreenState},
-    table::rows::Navigable,
+    table::{health::Health, rows::Navigable},
     widget::{line_editor::LineEditor, text, wrap::wrap},
 };
 
@@ -31,17 +31,17 @@ use crate::{
 const SEARCH_WIDTH: u16 = 24;
 
 /// The number of keys in the first section.
-const MOST_USEFUL_COUNT: usize = 14;
+const MOST_USEFUL_COUNT: usize = 12;
 /// The candidates for the first section, most useful first. Each view offers only some of them.
 #[rustfmt::skip]
 const MOST_USEFUL: &[ActionKind] = {
     use ActionKind::*;
     &[
-        Enter, OpenLogs, Describe, Filter, Palette, GoTo(View::Problems), GoTo(View::Sites),
+        Enter, OpenLogs, Filter, Palette, NextTab, GoTo(View::Problems),
         Acknowledge, Mute, Silence, OnlySeverity, WidenRange, NextError, Highlight, Wrap, OnlyTask,
-        Scale, Update, Force, Form, Rollback, Shell, NextTab, Edit,
-        Drain, Activate, BlastRadius, Containers, Compare,
-        CheckNetwork, MeasureVolumes, Create, Prune, History, Reveal,
+        Describe, Scale, Update, Rollback, Force, Shell,
+        Drain, Activate, Prune, BrowseVolume, BackUpVolume, Containers, BlastRadius, Compare,
+        CheckNetwork, MeasureVolumes, Create, Form, Edit, Reveal,
         Back, GoTo(View::All), NextPane, Yaml, Copy, Mark, Sort, Quit,
         Down, Up, PageDown, PageUp, Top, Bottom,
     ]
@@ -178,9 +178,11 @@ fn lines(
     let available: Vec<&Action> = ACTIONS.iter().filter(is_listed).collect();
     let find =
         |act: &ActionKind| available.iter().copied().find(|a| a.kind == *act && has_key(*act));
-    let view = (context == KeyContext::Table).then_some(view_state.screens.view);
-    let first: &[ActionKind] = match view {
+    let view = page.is_none().then_some(view_state.screens.view);
+    let first: &[ActionKind] = match view.filter(|_| view_state.multi_cluster.active.is_none()) {
+        Some(View::Problems) => &[ActionKind::NextPane, ActionKind::Copy],
         Some(View::Map) => &[ActionKind::NextPane],
+        Some(View::Tasks) => &[ActionKind::History, ActionKind::RestartTask],
         _ => &[],
     };
     let candidates = first.iter().chain(MOST_USEFUL.iter().filter(|act| !first.contains(act)));
@@ -199,7 +201,10 @@ fn lines(
                 } else {
                     "rotate to new content"
                 }
-            } else if view == Some(View::Map) && action.kind == ActionKind::NextPane {
+            } else if context == KeyContext::Table
+                && view == Some(View::Map)
+                && action.kind == ActionKind::NextPane
+            {
                 "select the next task"
             } else {
                 action.description_in(context)
@@ -250,9 +255,6 @@ fn lines(
             cluster.style(Slot::Dim),
         ));
     }
-    lines.push(Line::styled(
-        " Symbols: · OK  ◐ in progress  ! warning  ✗ critical  ★ leader  – ended",
-        cluster.style(Slot::Dim),
-    ));
+    lines.push(Line::styled(format!(" {}", Health::LEGEND), cluster.style(Slot::Dim)));
     lines
 }

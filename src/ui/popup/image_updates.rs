@@ -2,26 +2,25 @@
 //! the updates.
 
 use crossterm::event::{KeyCode, KeyEvent};
-use ratatui::{
-    Frame,
-    layout::Rect,
-    text::{Line, Span},
-};
+use ratatui::{Frame, layout::Rect, text::Line};
 use skep_action::plan::{ImageStatus, TagCheck, TagSurvey, VersionCheck, summarize_tag_checks};
-use skep_cluster::{TagError, TagList, image_parts};
+use skep_cluster::{TagError, TagList};
 use skep_config::Slot;
 use skep_session::{Reply, Session};
 
 use crate::{
-    names::{NameKind, Names},
-    pane::{draw_lines, popup},
+    pane::{draw_lines, draw_rows, popup},
     popup::{
-        behavior::{PopupBehavior, Reaction, move_cursor, title},
+        behavior::{PopupBehavior, Reaction, key_hints, move_cursor, title},
         request::{OperatorRequest, PopupRequest},
     },
     screen::screen_state::ScreenState,
     state::cluster::Cluster,
-    widget::{cursor, text},
+    table::{
+        Table,
+        columns::{Cell, Column, column},
+    },
+    widget::text,
 };
 
 const MAX_WIDTH: u16 = 130;
@@ -29,55 +28,47 @@ const MAX_WIDTH: u16 = 130;
 const DETAIL_ROWS: usize = 3;
 /// The rows for the border, the column headings, a separator, the detail and the keys.
 const CHROME_ROWS: usize = 5 + DETAIL_ROWS;
-const GAP: usize = 2;
-/// The width down to which a tag is cut before a service's name is.
-const MIN_TAG_WIDTH: usize = 12;
+
+const COLUMNS: &[Column<TagCheck>] = &[
+    column("SERVICE", 7..=63).cells(|check, _| Cell::name(&*check.name, Slot::Text)),
+    column("STATUS", 7..=11).cells(|check, _| status(check)),
+    column("IMAGE", 12..=60).cells(|check, _| Cell::image(&check.image, Slot::Text)),
+    column("NEWEST", 12..=24)
+        .priority(1)
+        .cells(|check, _| Cell::text(check.newest_version().unwrap_or(check.version_cells()[0]))),
+    column("PATCH", 12..=24).priority(4).cells(|check, _| Cell::text(check.version_cells()[0])),
+    column("MINOR", 12..=24).priority(5).cells(|check, _| Cell::text(check.version_cells()[1])),
+    column("MAJOR", 12..=24).priority(6).cells(|check, _| Cell::text(check.version_cells()[2])),
+];
+/// The number of columns that need no list of tags.
+const COLUMNS_WITHOUT_VERSIONS: usize = 3;
 
 /// The results of an image check.
 #[derive(Debug)]
 pub struct ImageUpdates {
     checks: Vec<TagCheck>,
-    selected: usize,
+    table: Table<usize>,
     /// The search for newer versions, unless skep may not list tags.
     survey: Option<TagSurvey>,
     /// The listings that are in progress, each with its repository.
     listings: Vec<(String, Reply<Result<TagList, TagError>>)>,
 }
 
-/// A column with its cells, which are sanitized.
-struct Column {
-    heading: &'static str,
-    cells: Vec<(String, Slot)>,
-    width: usize,
-}
-
-impl Column {
-    /// Shortens the names of services so that they stay distinct.
-    fn fit_names(&mut self, names: &Names) {
-        let whole = Vec::from_iter(self.cells.iter().map(|(name, _)| name.as_str()));
-        let fitted = names.fit_all(NameKind::Object, &whole, self.width);
-        self.cells.iter_mut().zip(fitted).for_each(|((name, _), fitted)| *name = fitted);
-    }
-}
-
 impl ImageUpdates {
     pub fn new(checks: Vec<TagCheck>, lists_tags: bool) -> Self {
         let survey = lists_tags.then(|| TagSurvey::new(&checks));
-        Self { checks, selected: 0, survey, listings: Vec::new() }
+        let table = Table::of_indexes(0..checks.len());
+        Self { checks, table, survey, listings: Vec::new() }
     }
 
     fn keys(&self, cluster: &Cluster) -> Line<'static> {
-        let check = self.checks.get(self.selected).filter(|_| !cluster.is_read_only());
+        let check = self.checks.get(self.table.index()).filter(|_| !cluster.is_read_only());
         let update = check.map(|check| match check.update() {
             Some(_) => ("Enter", "plan the update"),
             None => ("Enter", "choose a tag"),
         });
         let keys = update.into_iter().chain([("j k", "move"), ("Esc", "back")]);
-        keys.flat_map(|(key, label)| {
-            let label = Span::styled(format!("{label}  "), cluster.style(Slot::Dim));
-            [Span::styled(format!(" {key} "), cluster.style(Slot::Key)), label]
-        })
-        .collect()
+        key_hints(cluster, &Vec::from_iter(keys))
     }
 
     fn heading(&self) -> String {
@@ -85,69 +76,6 @@ impl ImageUpdates {
             Some((done, total)) => format!("Image updates · listing tags, {done} of {total}"),
             None => format!("Image updates · {}", summarize_tag_checks(&self.checks)),
         }
-    }
-
-    fn column<'c>(
-        &'c self,
-        heading: &'static str,
-        cell: impl Fn(&'c TagCheck) -> (&'c str, Slot),
-    ) -> Column {
-        let cells = self.checks.iter().map(cell);
-        let cells =
-            Vec::from_iter(cells.map(|(cell, slot)| (text::clean(cell).into_owned(), slot)));
-        let widest = cells.iter().map(|(cell, _)| text::width(cell)).max().unwrap_or(0);
-        Column { heading, cells, width: widest.max(heading.len()) }
-    }
-
-    /// Returns the most detailed columns that fit into `width`. The names are cut last.
-    fn columns(&self, width: usize) -> Vec<Column> {
-        let layout = |shows_image: bool, shows_sizes: bool| {
-            let mut columns = vec![
-                self.column("SERVICE", |check| (&check.name, Slot::Text)),
-                self.column("STATUS", status),
-                if shows_image {
-                    self.column("IMAGE", |check| (&check.image, Slot::Text))
-                } else {
-                    self.column("TAG", |check| (image_parts(&check.image).1, Slot::Text))
-                },
-            ];
-            if self.survey.is_some() && shows_sizes {
-                for (index, heading) in ["PATCH", "MINOR", "MAJOR"].into_iter().enumerate() {
-                    columns.push(self.column(heading, |c| (c.version_cells()[index], Slot::Text)));
-                }
-            } else if self.survey.is_some() {
-                columns.push(self.column("NEWEST", |check| {
-                    (check.newest_version().unwrap_or(check.version_cells()[0]), Slot::Text)
-                }));
-            }
-            columns
-        };
-        let excess = |columns: &[Column]| {
-            columns
-                .iter()
-                .map(|column| column.width + GAP)
-                .sum::<usize>()
-                .saturating_sub(width + GAP)
-        };
-
-        let mut detailed = [(true, true), (false, true)].into_iter().map(|(a, b)| layout(a, b));
-        if let Some(columns) = detailed.find(|columns| excess(columns) == 0) {
-            return columns;
-        }
-
-        // The detail of the selected service has its whole image and all newer versions.
-        let mut columns = layout(false, false);
-        while excess(&columns) > 0 {
-            let tags = columns.iter_mut().skip(2).filter(|column| column.width > MIN_TAG_WIDTH);
-            match tags.max_by_key(|column| column.width) {
-                Some(widest) => widest.width -= 1,
-                None => {
-                    columns[0].width = columns[0].width.saturating_sub(excess(&columns));
-                    break;
-                }
-            }
-        }
-        columns
     }
 }
 
@@ -169,13 +97,15 @@ impl PopupBehavior for ImageUpdates {
     }
 
     fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
-        if let Some(selected) = move_cursor(key, self.selected, self.checks.len()) {
-            self.selected = selected;
+        if let Some(selected) = move_cursor(key, self.table.index(), self.checks.len()) {
+            self.table.move_to(selected);
         }
         match key.code {
             KeyCode::Esc | KeyCode::Char('q') => Reaction::Cancel,
             KeyCode::Enter | KeyCode::Char('u') => {
-                let Some(check) = self.checks.get(self.selected) else { return Reaction::Stay };
+                let Some(check) = self.checks.get(self.table.index()) else {
+                    return Reaction::Stay;
+                };
                 if below.cluster.is_read_only() {
                     let message = "Read-only: changes are disabled.".to_owned();
                     return Reaction::stay_and(PopupRequest::ShowToast(message));
@@ -199,38 +129,24 @@ impl PopupBehavior for ImageUpdates {
         let inner = popup(cluster, frame, size.0, size.1, title(cluster, &self.heading()));
         let width = usize::from(inner.width).saturating_sub(3);
 
-        let mut columns = self.columns(width);
-        columns[0].fit_names(&cluster.model.names);
-        let row = |marker: &'static str, index: Option<usize>| {
-            let cells = columns.iter().map(|column| {
-                let cell = index.map(|index| &column.cells[index]);
-                let (content, slot) = cell.map_or((column.heading, Slot::Dim), |(c, s)| (c, *s));
-                let content = text::pad(&text::truncate(content, column.width), column.width + GAP);
-                Span::styled(content.to_string(), cluster.style(slot))
-            });
-            let marker = Span::styled(marker, cluster.style(Slot::Focus));
-            std::iter::once(marker).chain(cells).collect::<Line<'static>>()
-        };
+        let columns =
+            if self.survey.is_some() { COLUMNS } else { &COLUMNS[..COLUMNS_WITHOUT_VERSIONS] };
+        let list = Rect { height: inner.height.min(rows as u16 + 1), ..inner };
+        draw_rows(cluster, frame, list, (&self.table, columns, true), |row| self.checks.get(*row));
 
-        let mut lines = vec![row("  ", None)];
-        let first = (self.selected + 1).saturating_sub(rows);
-        for index in first..first + rows {
-            lines.push(if index == self.selected {
-                cursor::highlight(row("› ", Some(index)), cluster.theme())
-            } else {
-                row("  ", Some(index))
-            });
-        }
-        lines.push(Line::default());
-
-        let detail = self.checks.get(self.selected).map(describe).unwrap_or_default();
+        let mut lines = vec![Line::default()];
+        let detail = self.checks.get(self.table.index()).map(describe).unwrap_or_default();
         let detail = text::clean(&detail);
         let detail =
             text::wrap_words(&detail, width).chain(std::iter::repeat("")).take(DETAIL_ROWS);
         lines
             .extend(detail.map(|line| Line::styled(format!(" {line}"), cluster.style(Slot::Text))));
         lines.push(self.keys(cluster));
-        draw_lines(frame, inner, lines);
+        draw_lines(
+            frame,
+            Rect { y: list.bottom(), height: inner.height - list.height, ..inner },
+            lines,
+        );
     }
 }
 
@@ -258,13 +174,14 @@ fn describe(check: &TagCheck) -> String {
     }
 }
 
-fn status(check: &TagCheck) -> (&str, Slot) {
-    match check.status {
+fn status(check: &TagCheck) -> Cell<'static> {
+    let (label, slot) = match check.status {
         ImageStatus::Outdated => ("outdated", Slot::Warn),
         ImageStatus::StaleTasks => ("stale tasks", Slot::Warn),
         ImageStatus::Current if check.newest_version().is_some() => ("newer tag", Slot::Info),
         ImageStatus::Unknown => ("unknown", Slot::Dim),
         ImageStatus::Current => ("current", Slot::Ok),
         ImageStatus::NoTag => ("no tag", Slot::Dim),
-    }
+    };
+    Cell::new(label, slot)
 }

@@ -5,7 +5,6 @@ pub(crate) mod behavior;
 pub(crate) mod cleanup;
 pub(crate) mod contexts;
 pub(crate) mod copy;
-pub(crate) mod disk_items;
 pub(crate) mod editor;
 pub(crate) mod files;
 pub(crate) mod form;
@@ -67,7 +66,7 @@ pub enum Popup {
     Arguments(Box<ArgumentForm>),
     /// A prompt for the content of a secret or config.
     Content(Box<ContentPrompt>),
-    /// A prompt for the duration and comment of a silence.
+    /// A prompt that acknowledges, mutes or silences a problem.
     Silence(silence::SilencePrompt),
     /// The result of a network check.
     NetworkCheck(Box<NetworkCheckPopup>),
@@ -79,8 +78,6 @@ pub enum Popup {
     Cleanup(Box<CleanupPopup>),
     /// The containers and volumes that can be added to a prune.
     PruneMarks(Box<prune_marks::PruneMarks>),
-    /// The objects that fill a node's disk.
-    DiskItems(Box<disk_items::DiskItems>),
     /// The service spec editor.
     Editor(Box<Editor>),
     /// The form for an existing or new service.
@@ -142,7 +139,7 @@ impl Popup {
             Self::NewNetwork(_) => Some("the prompt"),
             Self::Editor(_) => Some("the editor"),
             Self::Form(_) | Self::Arguments(_) => Some("the form"),
-            Self::Versions(_) | Self::ImageUpdates(_) | Self::DiskItems(_) => Some("the list"),
+            Self::Versions(_) | Self::ImageUpdates(_) => Some("the list"),
             Self::NetworkCheck(_) => Some("the check"),
             Self::Swarm(_) => Some("the page"),
             _ => None,
@@ -164,7 +161,6 @@ impl Popup {
             Self::Silence(popup) => popup,
             Self::Cleanup(popup) => &**popup,
             Self::PruneMarks(popup) => &**popup,
-            Self::DiskItems(popup) => &**popup,
             Self::Editor(popup) => &**popup,
             Self::Files(popup) => &**popup,
             Self::Form(popup) => &**popup,
@@ -197,7 +193,6 @@ impl Popup {
             Self::Silence(popup) => popup,
             Self::Cleanup(popup) => &mut **popup,
             Self::PruneMarks(popup) => &mut **popup,
-            Self::DiskItems(popup) => &mut **popup,
             Self::Editor(popup) => &mut **popup,
             Self::Files(popup) => &mut **popup,
             Self::Form(popup) => &mut **popup,

@@ -1,11 +1,7 @@
 //! The list in which the user marks the stopped containers and unused volumes of a prune.
 
 use crossterm::event::{KeyCode, KeyEvent};
-use ratatui::{
-    Frame,
-    layout::Rect,
-    text::{Line, Span},
-};
+use ratatui::{Frame, layout::Rect, text::Line};
 use skep_action::plan::cleanup::{Candidate, Removal};
 use skep_base::text::{format_bytes, name_list};
 use skep_cluster::NodeId;
@@ -13,11 +9,7 @@ use skep_config::Slot;
 
 use crate::{
     actions::{ActionKind, KeyContext},
-    pane::{
-        draw_lines,
-        list::{Cursor, draw_list},
-        popup,
-    },
+    pane::{draw_lines, draw_rows, popup},
     popup::{
         behavior::{PopupBehavior, Reaction, key_hints, title},
         request::{OperatorRequest, PopupRequest},
@@ -25,15 +17,28 @@ use crate::{
     },
     screen::screen_state::ScreenState,
     state::cluster::Cluster,
-    table::rows::Navigable,
+    table::{
+        Table,
+        columns::{Cell, Column, column},
+        rows::Navigable,
+    },
     widget::text,
 };
 
 const MAX_WIDTH: u16 = 110;
 /// The rows for the note and the keys.
 const FOOTER_ROWS: u16 = 2;
-/// The columns for the cursor, the mark, the size and the kind.
-const FIXED_WIDTH: usize = 28;
+
+const COLUMNS: &[Column<(Candidate, bool)>] = &[
+    column("", 3..=3)
+        .cells(|(_, is_marked), _| Cell::new(if *is_marked { "[x]" } else { "[ ]" }, Slot::Key)),
+    column("SIZE", 4..=9)
+        .right()
+        .cells(|(row, _), _| Cell::text(row.removal.size().map_or("?".to_owned(), format_bytes))),
+    column("NODE", 4..=30).cells(|(row, _), _| Cell::node(&*row.removal.host, Slot::Text)),
+    column("KIND", 6..=9).cells(|(row, _), _| Cell::text(row.removal.object.noun())),
+    column("NAME", 12..=80).cells(|(row, _), _| Cell::name(row.removal.name(), Slot::Text)),
+];
 
 #[derive(Debug)]
 pub struct PruneMarks {
@@ -41,7 +46,7 @@ pub struct PruneMarks {
     request: PruneRequest,
     /// The candidates, each with true if it is marked.
     rows: Vec<(Candidate, bool)>,
-    cursor: Cursor,
+    table: Table<usize>,
     /// The names of the nodes whose containers or volumes could not be read.
     unread: String,
 }
@@ -69,7 +74,7 @@ impl PruneMarks {
         let marks =
             Vec::from_iter(candidates.iter().map(|candidate| is_marked(&candidate.removal)));
         Self {
-            cursor: Cursor::new(candidates.len()),
+            table: Table::of_indexes(0..candidates.len()),
             rows: candidates.into_iter().zip(marks).collect(),
             unread: name_list(unread.iter().map(|node| cluster.model.node_name(node))),
             request,
@@ -78,7 +83,7 @@ impl PruneMarks {
 
     /// Toggles the mark under the cursor. A volume is marked only together with its containers.
     fn toggle(&mut self) {
-        let Some((selected, was_marked)) = self.rows.get(self.cursor.index).cloned() else {
+        let Some((selected, was_marked)) = self.rows.get(self.table.index()).cloned() else {
             return;
         };
         for (candidate, is_marked) in &mut self.rows {
@@ -94,7 +99,7 @@ impl PruneMarks {
     }
 
     fn note(&self) -> String {
-        let blockers = self.rows.get(self.cursor.index).map_or(&[][..], |(row, _)| &row.blockers);
+        let blockers = self.rows.get(self.table.index()).map_or(&[][..], |(row, _)| &row.blockers);
         if !blockers.is_empty() {
             let names = Vec::from_iter(blockers.iter().map(Removal::name));
             format!("Also removes what mounts it: {}.", name_list(names.iter().map(String::as_str)))
@@ -135,7 +140,7 @@ impl PopupBehavior for PruneMarks {
                 return show_plan(PruneRequest { marked, ..self.request.clone() }, cluster);
             }
             (_, Some(ActionKind::Back)) => return show_plan(self.request.clone(), cluster),
-            (_, Some(action)) => _ = self.cursor.navigate(action),
+            (_, Some(action)) => _ = self.table.navigate(action),
             (_, None) => {}
         }
         Reaction::Stay
@@ -148,30 +153,8 @@ impl PopupBehavior for PruneMarks {
         let heading = title(cluster, "Stopped containers and unused volumes");
         let inner = popup(cluster, frame, area.width.min(MAX_WIDTH), height, heading);
 
-        let names = &cluster.model.names;
-        let node_of =
-            |candidate: &Candidate| text::clean(names.node(&candidate.removal.host)).into_owned();
-        let widest = self.rows.iter().map(|(candidate, _)| text::width(&node_of(candidate))).max();
-        let node_width = widest.unwrap_or(0).max("NODE".len()) + 2;
-        let name_width = usize::from(inner.width).saturating_sub(FIXED_WIDTH + node_width);
-        let row = |index: usize| {
-            let (candidate, is_marked) = &self.rows[index];
-            let removal = &candidate.removal;
-            let size = removal.size().map_or_else(|| "?".to_owned(), format_bytes);
-            let name = names.title(&text::clean(&removal.name()), name_width);
-            let node = text::pad(&node_of(candidate), node_width);
-            vec![
-                Span::styled(if *is_marked { "[x]" } else { "[ ]" }, cluster.style(Slot::Key)),
-                Span::styled(
-                    format!(" {size:>9}  {node}{:10} {name}", removal.object.noun()),
-                    cluster.style(Slot::Text),
-                ),
-            ]
-        };
-        let heading =
-            format!("{:>13}  {}{:10} NAME", "SIZE", text::pad("NODE", node_width), "KIND");
         let list = Rect { height: inner.height.saturating_sub(FOOTER_ROWS), ..inner };
-        draw_list(cluster, frame, list, (heading, &self.cursor), row);
+        draw_rows(cluster, frame, list, (&self.table, COLUMNS, true), |row| self.rows.get(*row));
 
         let note =
             Line::styled(format!(" {}", text::clean(&self.note())), cluster.style(Slot::Dim));

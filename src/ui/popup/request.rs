@@ -1,7 +1,7 @@
 //! What a popup can ask for after it has handled input. A popup changes only its own state, and
 //! the workspace performs the rest.
 
-use std::{path::PathBuf, sync::Arc};
+use std::path::PathBuf;
 
 use crossterm::event::KeyEvent;
 use serde_json::Value;
@@ -13,6 +13,7 @@ use skep_action::plan::{
 use skep_cluster::{ConfigId, NodeId, ServiceId, Subject, grant::ClusterNo};
 use skep_config::{PluginMode, Theme};
 use skep_session::{StackRequest, lifecycle::Request};
+use skep_triage::{Problem, Quiet};
 
 use crate::{
     actions::ActionKind,
@@ -75,6 +76,8 @@ pub(crate) enum PopupRequest {
         note: &'static str,
     },
     MeasureDisk(NodeId),
+    /// Acknowledges or mutes a problem for this user.
+    Suppress(Box<Problem>, Quiet),
     /// Opens the user's editor. The result goes to the topmost popup.
     EditExternally(EditRequest),
     /// Passes an effect to the event loop.
@@ -123,11 +126,6 @@ pub(crate) enum OperatorRequest {
     PlanPrune(PruneRequest),
     /// Lets the user mark containers and volumes, and then shows the plan again.
     MarkForPrune(PruneRequest),
-    /// Opens the files of one node's copy of a volume.
-    BrowseCopy(Arc<str>, NodeId),
-    /// Plans the removal of one node's copy of a volume.
-    RemoveCopy(Arc<str>, NodeId),
-    PlanLogRotation(ServiceId),
     PlanSilence(SilenceRequest),
     /// Reads from a volume for the file browser, or shows the plan if that needs a confirmation.
     ReadVolume(VolumeRead),

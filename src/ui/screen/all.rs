@@ -8,11 +8,11 @@ use skep_config::Slot;
 use crate::{
     actions::{ActionKind, views::View},
     pane::{draw_border, draw_rows, title},
-    screen::{Count, Cx, FollowUp, Handled, Screen, generic_list::column},
+    screen::{Count, Cx, FollowUp, Handled, Screen},
     state::cluster::Cluster,
     table::{
         Row, Sorting, Table,
-        columns::{Cell, Column, Key},
+        columns::{Cell, Column, column},
         rows::Rows,
     },
 };
@@ -32,40 +32,19 @@ impl Row for KindRow {
 }
 
 const COLUMNS: &[Column<KindRow>] = &[
-    column(
-        "KIND",
-        (10, 24),
-        0,
-        false,
-        |r, _| Cell::name(r.view.name(), Slot::Text),
-        |_, _| Key::Position,
-    ),
-    column(
-        "COUNT",
-        (5, 9),
-        0,
-        true,
-        |r, _| match r.count {
-            Count::Of(0) => Cell::dim("0"),
-            Count::Of(count) => Cell::text(count.to_string()),
-            Count::Unknown => Cell::new("?", Slot::Warn),
-            Count::Uncounted => Cell::dim(""),
-        },
-        |_, _| Key::Position,
-    ),
-    column("KEY", (3, 8), 0, false, |r, _| Cell::new(&*r.key, Slot::Key), |_, _| Key::Position),
-    column(
-        "COMMAND",
-        (10, 40),
-        0,
-        false,
-        |r, _| {
-            let kind = r.view.kind();
-            let names = [&[kind.id], kind.aliases].concat();
-            Cell::dim(names.iter().map(|name| format!(":{name}")).collect::<Vec<_>>().join(" "))
-        },
-        |_, _| Key::Position,
-    ),
+    column("KIND", 10..=24).cells(|r, _| Cell::name(r.view.name(), Slot::Text)),
+    column("COUNT", 5..=9).right().cells(|r, _| match r.count {
+        Count::Of(0) => Cell::dim("0"),
+        Count::Of(count) => Cell::text(count.to_string()),
+        Count::Unknown => Cell::new("?", Slot::Warn),
+        Count::Uncounted => Cell::dim(""),
+    }),
+    column("KEY", 3..=8).cells(|r, _| Cell::new(&*r.key, Slot::Key)),
+    column("COMMAND", 10..=40).cells(|r, _| {
+        let kind = r.view.kind();
+        let names = [&[kind.id], kind.aliases].concat();
+        Cell::dim(names.iter().map(|name| format!(":{name}")).collect::<Vec<_>>().join(" "))
+    }),
 ];
 
 /// The state of the All kinds screen.

@@ -85,14 +85,23 @@ impl ScreenState<'_> {
             ActionKind::GoTo(View::Tasks) => {
                 screens.view != View::Tasks || screens.tasks.scope != TaskScope::All
             }
-            ActionKind::GoTo(view) => screens.view != view,
+            ActionKind::GoTo(View::Usage) => !screens.shows_usage,
+            ActionKind::GoTo(view) => {
+                screens.view != view || screens.shows_usage || screens.disk_node.is_some()
+            }
             ActionKind::NextCluster | ActionKind::PreviousCluster => cluster.others.names.len() > 1,
             ActionKind::Back => self.multi_cluster.active.is_some() || screens.can_go_back(),
             ActionKind::LastView => self.multi_cluster.active.is_some() || screens.last.is_some(),
             ActionKind::PreviousLog => !matches!(self.subject(), Some(Subject::Stack(_))),
-            ActionKind::Prune => matches!(screens.focus(), View::Nodes | View::Images),
+            ActionKind::Prune => matches!(
+                screens.focus(),
+                View::Nodes | View::Images | View::Containers | View::Volumes
+            ),
             ActionKind::NextIncident => cluster.settings.is_demo_paced,
-            ActionKind::MeasureVolumes => matches!(screens.view, View::Volumes | View::Nodes),
+            ActionKind::MeasureVolumes => {
+                screens.view == View::Volumes
+                    || screens.main_view() == View::Nodes && screens.view != View::Map
+            }
             ActionKind::Recover => {
                 !cluster.operations.unfinished.is_empty()
                     || cluster.operations.has_running_job()
@@ -117,9 +126,7 @@ impl ScreenState<'_> {
             }
             ActionKind::Start => self.is_on_stopped(),
             ActionKind::Zoom => screens.can_zoom(),
-            ActionKind::PreviousTab | ActionKind::NextTab => {
-                screens.preview.has_tabs() && !screens.preview.lacks_room.get()
-            }
+            ActionKind::PreviousTab | ActionKind::NextTab => screens.has_tabs(),
             ActionKind::TogglePreview => screens.previewed_list().is_some(),
             ActionKind::RestartTask | ActionKind::CopyFiles => {
                 self.selected_task().is_some_and(|id| {
@@ -138,9 +145,7 @@ impl ScreenState<'_> {
             ActionKind::Mark => rows.is_some_and(|rows| rows.can_be_marked()),
             ActionKind::Sort | ActionKind::Reverse => rows.is_some_and(|rows| rows.can_be_sorted()),
             ActionKind::SortBy(key) => rows.is_some_and(|rows| rows.column_for(key).is_some()),
-            ActionKind::History => {
-                screens.visible().contains(&View::Tasks) && screens.tasks.has_history()
-            }
+            ActionKind::History => !screens.is_shown(View::Tasks) || screens.tasks.has_history(),
             ActionKind::OpenLogs => !(screens.view == View::Logs && screens.logs.log.is_some()),
             ActionKind::OpenMoreLogs if self.text_for_all_logs().is_some() => true,
             ActionKind::OpenMoreLogs => match self.subject() {

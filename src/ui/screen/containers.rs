@@ -3,32 +3,30 @@
 
 use std::borrow::Cow;
 
-use ratatui::{
-    Frame,
-    layout::Rect,
-    text::{Line, Text},
-};
+use ratatui::{Frame, layout::Rect};
 use skep_action::spec::mask_text;
-use skep_base::sort::SharedSort;
+use skep_base::{sort::SharedSort, text::format_bytes};
 use skep_cluster::{
-    Container, ContainerHealth, ContainerId, ContainerState, DataKind, Membership, NodeId, Store,
-    Subject,
+    Container, ContainerHealth, ContainerId, ContainerState, DataKind, Membership, NodeId,
+    ServiceId, Store, Subject,
 };
 use skep_config::Slot;
 use skep_session::access::{NodeAccess, NodeAccessError};
 
 use crate::{
+    actions::ActionKind,
     names::order::natural_cmp,
-    pane::{draw_border, draw_empty, draw_rows_with_staleness, title},
-    screen::{Count, Cx, Screen, generic_list::column},
-    state::{cluster::Cluster, containers::NodeContainers, model::Model},
+    pane::{draw_rows_with_staleness, list::ListPane},
+    screen::{Cx, FollowUp, Handled, Screen},
+    state::{
+        cluster::Cluster, containers::NodeContainers, disk_contents::DiskContents, model::Model,
+    },
     table::{
         Row, Sorting, Table,
-        columns::{Cell, Column, Key},
-        order::sort,
+        columns::{Cell, Column, Key, column},
+        health::Health,
         rows::Rows,
     },
-    widget::text,
 };
 
 #[derive(Clone, Debug)]
@@ -36,74 +34,42 @@ pub(crate) struct ContainerRow {
     container: Container,
     membership: Membership,
     name: String,
-    condition: Condition,
+    health: Health,
     /// True if the container still runs although its task has ended.
     is_leftover: bool,
+    /// The sizes of the writable layer and of the log, if the node has been measured.
+    size: Option<u64>,
+    log_size: Option<u64>,
+    /// True if the container's log is large and never rotated.
+    needs_rotation: bool,
+    service: Option<ServiceId>,
 }
 
-/// The condition of a container, ordered from worst to best.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Condition {
-    /// Dead, restarting, or failing its health check.
-    Unhealthy,
-    /// Exited with an error.
-    Failed,
-    /// Paused, left over, or in an unrecognized state.
-    Unusual,
-    /// Starting or being removed.
-    Transitioning,
-    /// Running normally.
-    Running,
-    /// Exited as expected.
-    Finished,
-}
-
-impl Condition {
-    /// Classifies a container.
-    ///
-    /// For a task's container, the task state decides whether a nonzero exit code is a failure,
-    /// because a task that is being replaced is often killed.
-    pub fn classify(container: &Container, membership: &Membership, store: &Store) -> Self {
-        let failed = || match membership {
-            Membership::Task(id) => store.task(id).is_some_and(|task| task.state.is_failure()),
-            Membership::Unlisted => false,
-            _ => true,
-        };
-        match &container.state {
-            ContainerState::Dead | ContainerState::Restarting => Self::Unhealthy,
-            ContainerState::Running => match container.health {
-                ContainerHealth::Unhealthy => Self::Unhealthy,
-                ContainerHealth::Starting => Self::Transitioning,
-                ContainerHealth::Healthy | ContainerHealth::None => Self::Running,
-            },
-            ContainerState::Exited if container.exit_code.is_some_and(|code| code != 0) => {
-                if failed() { Self::Failed } else { Self::Finished }
-            }
-            ContainerState::Exited => Self::Finished,
-            ContainerState::Created | ContainerState::Removing => Self::Transitioning,
-            ContainerState::Paused | ContainerState::Other(_) => Self::Unusual,
+/// Classifies a container.
+///
+/// For a task's container, the task state decides whether a nonzero exit code is a failure, because
+/// a task that is being replaced is often killed.
+pub(crate) fn health(container: &Container, membership: &Membership, store: &Store) -> Health {
+    let has_failed = match membership {
+        Membership::Task(id) => store.task(id).is_some_and(|task| task.state.is_failure()),
+        Membership::Unlisted => false,
+        _ => true,
+    };
+    match &container.state {
+        ContainerState::Dead | ContainerState::Restarting => Health::Down,
+        ContainerState::Running => match container.health {
+            ContainerHealth::Unhealthy => Health::Down,
+            ContainerHealth::Starting => Health::Changing,
+            ContainerHealth::Healthy | ContainerHealth::None => Health::Healthy,
+        },
+        ContainerState::Exited
+            if has_failed && container.exit_code.is_some_and(|code| code != 0) =>
+        {
+            Health::Degraded
         }
-    }
-
-    fn glyph(self) -> &'static str {
-        match self {
-            Self::Unhealthy | Self::Failed => "✗",
-            Self::Unusual => "!",
-            Self::Transitioning => "◐",
-            Self::Running => "·",
-            Self::Finished => "–",
-        }
-    }
-
-    /// Returns the color for this condition.
-    pub fn slot(self) -> Slot {
-        match self {
-            Self::Unhealthy => Slot::Critical,
-            Self::Failed | Self::Unusual => Slot::Warn,
-            Self::Transitioning => Slot::Busy,
-            Self::Running => Slot::Ok,
-            Self::Finished => Slot::Dim,
-        }
+        ContainerState::Exited => Health::Stopped,
+        ContainerState::Created | ContainerState::Removing => Health::Changing,
+        ContainerState::Paused | ContainerState::Other(_) => Health::Degraded,
     }
 }
 
@@ -114,18 +80,46 @@ impl ContainerRow {
         let is_leftover = store
             .node(node)
             .is_some_and(|node| store.leftover_of(container, node, model.now).is_some());
+        let task = container.task.as_ref().and_then(|id| store.task(id));
+        let service = task.and_then(|task| store.service(&task.service));
+        let owner = service.map_or(&*container.name, |service| &service.name);
+        let contents = DiskContents::of(node, model);
+        let (size, log_size) =
+            contents.as_ref().map(|disk| disk.sizes_of(container.id.as_str())).unwrap_or_default();
+
         Self {
             name: model.container_label(container, &membership).into_owned(),
-            condition: if is_leftover {
-                Condition::Unusual
+            health: if is_leftover {
+                Health::Degraded
             } else {
-                Condition::classify(container, &membership, store)
+                health(container, &membership, store)
             },
             is_leftover,
+            size,
+            log_size,
+            needs_rotation: container.is_alive()
+                && contents.is_some_and(|disk| {
+                    disk.usage.unrotated_logs().any(|log| log.owner.name() == owner)
+                }),
+            service: service.map(|service| service.id.clone()),
             container: container.clone(),
             membership,
         }
     }
+
+    /// Returns what matters about the container for freeing its space.
+    fn disk_note(&self) -> Cell<'static> {
+        match (self.container.is_alive(), self.container.task.is_some()) {
+            _ if self.needs_rotation => Cell::new("log never rotated", Slot::Warn),
+            (false, true) => Cell::new("stopped task", Slot::Info),
+            (false, false) => Cell::new("stopped", Slot::Info),
+            (true, _) => Cell::dim("running"),
+        }
+    }
+}
+
+fn size_cell(size: Option<u64>) -> Cell<'static> {
+    size.map_or(Cell::routine("?"), |size| Cell::text(format_bytes(size)))
 }
 
 impl Row for ContainerRow {
@@ -200,85 +194,50 @@ fn abbreviate_status(status: &str) -> String {
 }
 
 const COLUMNS: &[Column<ContainerRow>] = &[
-    column(
-        "",
-        (1, 1),
-        0,
-        false,
-        |r, _| {
-            let slot =
-                if r.condition == Condition::Running { Slot::Dim } else { r.condition.slot() };
-            Cell::new(r.condition.glyph(), slot)
-        },
-        |r, _| Key::Number(r.condition as i64),
-    ),
-    column(
-        "NAME",
-        (12, 48),
-        0,
-        false,
-        |r, _| Cell::name(&*r.name, Slot::Text),
-        |_, _| Key::Position,
-    ),
-    column(
-        "SWARM",
-        (7, 20),
-        0,
-        false,
+    column("", 1..=1).sorted(|r, _| r.health.cell(), |r, _| Key::Number(r.health as i64)),
+    column("NAME", 12..=48).cells(|r, _| Cell::name(&*r.name, Slot::Text)),
+    column("SWARM", 7..=20).sorted(
         |r, _| {
             let (label, slot) = membership_label(r);
             Cell::new(label, slot)
         },
         |r, _| Key::text(membership_label(r).0),
     ),
-    column(
-        "STATUS",
-        (22, 32),
-        0,
-        false,
+    column("STATUS", 22..=32).sorted(
         |r, _| {
             let status = &*r.container.status;
-            Cell::new(status, r.condition.slot()).with_short_form(|_| abbreviate_status(status))
+            Cell::new(status, r.health.slot()).with_short_form(|_| abbreviate_status(status))
         },
         |r, _| Key::text(&*r.container.status),
     ),
-    column(
-        "IMAGE",
-        (10, 40),
-        1,
-        false,
+    column("SIZE", 4..=9).priority(2).right().sorted(
+        |r, _| size_cell(r.size),
+        |r, _| Key::largest_first(r.size.map(|size| size as f64)),
+    ),
+    column("LOG", 4..=9).priority(2).right().sorted(
+        |r, _| size_cell(r.log_size),
+        |r, _| Key::largest_first(r.log_size.map(|size| size as f64)),
+    ),
+    column("NOTE", 7..=17)
+        .priority(Column::<ContainerRow>::ON_REQUEST)
+        .sorted(|r, _| r.disk_note(), |r, _| Key::Text(r.disk_note().text)),
+    column("IMAGE", 10..=40).priority(1).sorted(
         |r, _| Cell::image(&r.container.image, Slot::Dim),
         |r, _| Key::text(&*r.container.image),
     ),
-    column(
-        "AGE",
-        (3, 4),
-        2,
-        true,
+    column("AGE", 3..=4).priority(2).right().sorted(
         |r, m| Cell::dim(m.age(r.container.created)),
         |r, _| Key::newest_first(r.container.created),
     ),
-    column(
-        "PORTS",
-        (14, 40),
-        3,
-        false,
+    column("PORTS", 14..=40).priority(3).sorted(
         |r, _| Cell::dim(r.container.format_ports()),
         |r, _| Key::text(r.container.format_ports()),
     ),
-    column(
-        "ID",
-        (12, 12),
-        4,
-        false,
+    column("ID", 12..=12).priority(4).sorted(
         |r, _| Cell::dim(r.container.id.short()),
         |r, _| Key::text(r.container.id.as_str()),
     ),
-    column(
-        "COMMAND",
-        (12, 60),
-        5,
-        false,
+    column("COMMAND", 12..=60).priority(5).sorted(
         |r, _| Cell::dim(mask_text(&r.container.command)),
         |r, _| Key::text(&*r.container.command),
     ),
@@ -299,7 +258,9 @@ pub struct Containers {
 
 impl Default for Containers {
     fn default() -> Self {
-        Self { node: None, table: Table::with_sorting(Sorting::By(titles)), table_node: None }
+        let mut table = Table::with_sorting(Sorting::By(titles));
+        table.can_be_marked = true;
+        Self { node: None, table, table_node: None }
     }
 }
 
@@ -323,6 +284,11 @@ impl Containers {
         let manager_node = || NodeId::from(&*cluster.model.live().info().manager_id);
         let node = self.node.clone().unwrap_or_else(manager_node);
         Some(node).filter(|node| !node.as_str().is_empty())
+    }
+
+    /// Returns the service of the selected container if its log is never rotated.
+    fn service_to_rotate(&self) -> Option<&ServiceId> {
+        self.table.current().filter(|row| row.needs_rotation)?.service.as_ref()
     }
 
     fn switch_node(&mut self, node: &NodeId) {
@@ -359,7 +325,8 @@ impl Screen for Containers {
         let table = &mut self.table;
         let Some(containers) = model.containers_of(&node).and_then(|listing| listing.list.as_ref())
         else {
-            return;
+            // The rows of an earlier visit must not show while the node is listed again.
+            return table.clear();
         };
         let stamp = model.cache_key(SOURCE_KINDS);
         if table.is_fresh(stamp, cx.cluster.now()) {
@@ -368,10 +335,9 @@ impl Screen for Containers {
         let mut rows: Vec<ContainerRow> =
             containers.iter().map(|container| ContainerRow::new(container, &node, model)).collect();
         rows.shared_sort_by(|a, b| natural_cmp(&a.name, &b.name));
-        let is_match = |row: &&ContainerRow| table.filter.passes_ids(&ids(row), || texts(row));
-        let matching: Vec<&ContainerRow> = rows.iter().filter(is_match).collect();
-        let key = COLUMNS[table.sort].key;
-        let sorted = sort(&matching, table.reverse, |_| false, |row| key(row, model));
+        let sorted = table.arrange(rows.iter(), COLUMNS, model, |row| {
+            table.filter.passes_ids(&ids(row), || texts(row))
+        });
         let sorted = sorted.into_iter().cloned().collect();
         table.set_rows(sorted, containers.len(), stamp, cx.cluster.now());
     }
@@ -385,45 +351,51 @@ impl Screen for Containers {
         let table = &self.table;
         let node = self.node(cluster);
         let listing = node.as_ref().and_then(|node| cluster.model.containers_of(node));
-        let is_listed = listing.is_some_and(|listing| listing.list.is_some());
-        let host = node.as_ref().map_or("?", |node| cluster.model.store().hostname(node));
-        let name = format!("Containers on {}", text::clean(host));
-        let heading = if is_listed {
-            title(cluster, &name, table.rows().len(), table.total, &table.filter)
-        } else {
-            Line::styled(format!(" {name} ? "), cluster.style(Slot::Title))
+        let parent = node.clone().map(Subject::Node);
+        let empty_message = match &node {
+            Some(node) => self.empty_message(node, cluster),
+            None => "the manager has not reported its node ID".to_owned(),
         };
-        let inner = draw_border(cluster, frame, area, heading, cx.focused);
-        let Some(node) = node else {
-            return draw_empty(
-                cluster,
-                frame,
-                inner,
-                None,
-                "the manager has not reported its node ID",
-            );
+        let has_tabs = cx.node().is_some();
+        let title_area = if has_tabs { area } else { Rect { width: area.width + 30, ..area } };
+        let pane = ListPane {
+            name: &Cx { parent: parent.as_ref(), ..cx }.title_on_node("Containers", title_area),
+            is_unknown: listing.is_none_or(|listing| listing.list.is_none()),
+            empty_message: &empty_message,
+            search_fields: SEARCH_FIELDS,
+            notes: &listing.map(list_warnings).unwrap_or_default(),
+            ..ListPane::default()
         };
-        let Some(listing) = listing.filter(|_| is_listed && !table.rows().is_empty()) else {
-            let hidden =
-                if is_listed { table.hidden_rows("containers", SEARCH_FIELDS) } else { None };
-            return draw_empty(cluster, frame, inner, hidden, &self.empty_message(&node, cluster));
-        };
-        let warnings = list_warnings(listing, inner.width as usize);
-        let lines = (warnings.len() as u16).min(inner.height / 2);
-        let rect = Rect { height: inner.height - lines, ..inner };
-        let is_stale = cluster.observer().is_stale() || listing.error.is_some();
+        let Some(inner) = pane.draw(table, cx, frame, area) else { return };
+
+        let columns = Vec::from_iter(COLUMNS.iter().map(|column| match column.title {
+            "SWARM" | "STATUS" if has_tabs => column.on_request(),
+            "SIZE" | "LOG" | "NOTE" if has_tabs => Column { drop_priority: 0, ..*column },
+            _ => Column { ..*column },
+        }));
+        let is_stale =
+            cluster.observer().is_stale() || listing.is_some_and(|own| own.error.is_some());
         draw_rows_with_staleness(
             cluster,
             frame,
-            rect,
-            (table, COLUMNS, cx.focused),
+            inner,
+            (table, &columns, cx.focused),
             is_stale,
             Some,
         );
-        let rect = Rect { y: rect.bottom(), height: lines, ..inner };
-        let warnings =
-            warnings.into_iter().map(|warnings| Line::styled(warnings, cluster.style(Slot::Warn)));
-        frame.render_widget(Text::from_iter(warnings), rect);
+    }
+
+    fn handle_action(&mut self, act: ActionKind, _: &mut Cluster) -> Handled {
+        match self.service_to_rotate() {
+            Some(service) if act == ActionKind::Enter => {
+                Handled::FollowUp(FollowUp::RotateLog(service.clone()))
+            }
+            _ => Handled::No,
+        }
+    }
+
+    fn footer_label(&self, act: ActionKind) -> Option<&'static str> {
+        (act == ActionKind::Enter && self.service_to_rotate().is_some()).then_some("rotate the log")
     }
 
     fn rows(&self) -> Option<&dyn Rows> {
@@ -435,28 +407,24 @@ impl Screen for Containers {
     }
 
     fn subject(&self, cluster: &Cluster) -> Option<Subject> {
-        let node = self.node(cluster)?;
-        // Rows from a previous visit are hidden until the containers are listed again.
-        cluster.model.containers_of(&node)?.list.as_ref()?;
-        Some(Subject::Container(node, self.table.current()?.id()))
+        Some(Subject::Container(self.node(cluster)?, self.table.current()?.id()))
     }
 
-    fn count(&self, _: &Cluster) -> Count {
-        Count::Uncounted
+    fn action_targets(&self, cluster: &Cluster) -> Vec<Subject> {
+        let Some(node) = self.node(cluster) else { return Vec::new() };
+        let ids = self.table.action_targets().into_iter();
+        ids.map(|id| Subject::Container(node.clone(), id)).collect()
     }
 }
 
 /// Returns the warnings shown below the rows when the list is stale or incomplete.
-fn list_warnings(listing: &NodeContainers, width: usize) -> Vec<String> {
+fn list_warnings(listing: &NodeContainers) -> Vec<(String, Slot)> {
     let mut warnings = Vec::new();
-    if let Some(error) = &listing.error {
-        warnings.push(format!(" no longer updating: {}", error.reason));
+    if let (Some(error), Some(_)) = (&listing.error, &listing.list) {
+        warnings.push((format!("no longer updating: {}", error.reason), Slot::Warn));
     }
     if listing.unreadable > 0 {
-        warnings.push(format!(" {} more can't be read", listing.unreadable));
+        warnings.push((format!("{} more can't be read", listing.unreadable), Slot::Warn));
     }
     warnings
-        .iter()
-        .map(|warnings| text::truncate(&text::clean(warnings), width).into_owned())
-        .collect()
 }

@@ -21,12 +21,12 @@ use skep_triage::facts::errors::{
 
 use crate::{
     actions::ActionKind,
-    pane::{draw_border, draw_empty, draw_notes, draw_rows, title},
-    screen::{Cx, FollowUp, Handled, Screen, generic_list::column},
+    pane::{draw_rows, list::ListPane},
+    screen::{Cx, FollowUp, Handled, Screen},
     state::cluster::Cluster,
     table::{
         Row, Sorting, Table,
-        columns::{Cell, Column, Key},
+        columns::{Cell, Column, Key, column},
         order::sort,
         rows::Rows,
     },
@@ -72,15 +72,27 @@ impl ErrorRow {
 const COLUMNS: &[Column<ErrorRow>] = &columns(0);
 const TWO_LINE_COLUMNS: &[Column<ErrorRow>] = &columns(Column::<ErrorRow>::SECOND_LINE);
 
-#[rustfmt::skip]
 const fn columns(message_priority: u8) -> [Column<ErrorRow>; 6] {
     [
-        column("SERVICE", (10, 30), 0, false, |r, _| Cell::name(&*r.name, Slot::Text), |r, _| Key::text(&*r.name)),
-        column("COUNT", (5, 8), 0, true, |r, _| Cell::text(r.error.count.to_string()), |r, _| Key::Number(-(r.error.count as i64))),
-        column("LAST", (4, 5), 1, true, |r, m| Cell::dim(format_age(r.error.last.age(m.now))), |r, _| Key::newest_first(Some(r.error.last))),
-        column("TREND", (9, 9), 2, false, |r, _| Cell::new(&*r.trend, Slot::Info), |r, _| Key::newest_first(Some(r.error.first))),
-        column("NOTE", (8, 40), 0, false, |r, _| Cell::new(&*r.note, r.slot()), |r, _| Key::Number(r.note.is_empty().into())),
-        column("ERROR", (30, 300), message_priority, false, |r, _| r.message(), |_, _| Key::Position),
+        column("SERVICE", 10..=30)
+            .sorted(|r, _| Cell::name(&*r.name, Slot::Text), |r, _| Key::text(&*r.name)),
+        column("COUNT", 5..=8).right().sorted(
+            |r, _| Cell::text(r.error.count.to_string()),
+            |r, _| Key::Largest(r.error.count as i64),
+        ),
+        column("LAST", 4..=5).priority(1).right().sorted(
+            |r, m| Cell::dim(format_age(r.error.last.age(m.now))),
+            |r, _| Key::newest_first(Some(r.error.last)),
+        ),
+        column("TREND", 9..=9).priority(2).sorted(
+            |r, _| Cell::new(&*r.trend, Slot::Info),
+            |r, _| Key::newest_first(Some(r.error.first)),
+        ),
+        column("NOTE", 8..=40).sorted(
+            |r, _| Cell::new(&*r.note, r.slot()),
+            |r, _| Key::Number(r.note.is_empty().into()),
+        ),
+        column("ERROR", 30..=300).priority(message_priority).cells(|r, _| r.message()),
     ]
 }
 
@@ -333,6 +345,7 @@ impl Screen for Errors {
             (ActionKind::Enter, "example"),
             (ActionKind::OpenLogs, "logs"),
             (ActionKind::Rollback, "roll back"),
+            (ActionKind::NextTab, "tabs"),
             (ActionKind::Filter, "filter"),
             (ActionKind::Back, "back"),
             (ActionKind::Help, "help"),
@@ -342,26 +355,27 @@ impl Screen for Errors {
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = cx.cluster;
         let table = &self.table;
-        let heading =
-            title(cluster, &self.heading(cluster), table.rows().len(), table.total, &table.filter);
-        let inner = draw_border(cluster, frame, area, heading, cx.focused);
-        let width = usize::from(inner.width).saturating_sub(2);
+        let width = usize::from(area.width).saturating_sub(4);
+        let pane = ListPane {
+            name: &self.heading(cluster),
+            empty_message: match self.results {
+                None => "searching…",
+                Some(_) if self.coverage.is_complete => "no errors in this period",
+                Some(_) => "no errors in the logs that could be read",
+            },
+            search_fields: "service, node, message",
+            notes: &self.notes(cluster, width.max(1)),
+            ..ListPane::default()
+        };
+        let inner = pane.draw(table, cx, frame, area);
         if area.height > 1 {
             let (status, slot) = self.status();
             let status =
                 Span::styled(format!(" {} ", text::truncate(&status, width)), cluster.style(slot));
-            frame.render_widget(status, Rect { y: area.bottom() - 1, height: 1, ..inner });
+            let place = Rect { x: area.x + 1, y: area.bottom() - 1, height: 1, ..area };
+            frame.render_widget(status, place.intersection(area));
         }
-        let inner = draw_notes(cluster, frame, inner, &self.notes(cluster, width.max(1)));
-        if table.rows().is_empty() {
-            let message = match self.results {
-                None => "searching…",
-                Some(_) if self.coverage.is_complete => "no errors in this period",
-                Some(_) => "no errors in the logs that could be read",
-            };
-            let hidden = table.hidden_rows("errors", "service, node, message");
-            return draw_empty(cluster, frame, inner, hidden, message);
-        }
+        let Some(inner) = inner else { return };
         let columns = if width >= self.one_line_width { COLUMNS } else { TWO_LINE_COLUMNS };
         draw_rows(cluster, frame, inner, (table, columns, cx.focused), Some);
     }

@@ -8,12 +8,12 @@ use skep_session::Token;
 
 use crate::{
     actions::ActionKind,
-    pane::{draw_border, draw_empty, draw_notes, draw_rows_with_staleness, title},
-    screen::{Count, Cx, Handled, Screen, generic_list::column},
+    pane::{draw_rows_with_staleness, list::ListPane},
+    screen::{Count, Cx, Handled, Screen},
     state::{cluster::Cluster, forwards::OpenForward},
     table::{
         Row, Sorting, Table,
-        columns::{Cell, Column, Key},
+        columns::{Cell, Column, column},
         rows::Rows,
     },
     widget::text,
@@ -26,18 +26,27 @@ impl Row for OpenForward {
     }
 }
 
-#[rustfmt::skip]
 const COLUMNS: &[Column<OpenForward>] = &[
-    column("LOCAL", (15, 30), 0, false, |r, _| Cell::text(r.local_addresses()), |_, _| Key::Position),
-    column("TARGET", (14, 40), 0, false, |r, _| Cell::name(r.remote_addresses(), Slot::Text), |_, _| Key::Position),
-    column("TASK", (12, 30), 3, false, |r, _| Cell::name(r.task.as_ref().map_or("", |t| t.0.as_str()), Slot::Dim), |_, _| Key::Position),
-    column("NODE", (8, 20), 2, false, |r, _| Cell::node(r.task.as_ref().map_or("", |t| t.1.as_str()), Slot::Dim), |_, _| Key::Position),
-    column("STATE", (8, 9), 0, false, |r, _| state_cell(r), |_, _| Key::Position),
-    column("OPEN", (4, 5), 0, true, |r, _| Cell::text(r.traffic.open.to_string()), |_, _| Key::Position),
-    column("TOTAL", (5, 7), 4, true, |r, _| Cell::dim(r.traffic.total.to_string()), |_, _| Key::Position),
-    column("SENT", (8, 9), 1, true, |r, _| Cell::text(format_bytes(r.traffic.sent)), |_, _| Key::Position),
-    column("RECEIVED", (8, 9), 1, true, |r, _| Cell::text(format_bytes(r.traffic.received)), |_, _| Key::Position),
-    column("AGE", (3, 4), 5, true, |r, m| Cell::dim(m.age(Some(r.started_at))), |_, _| Key::Position),
+    column("LOCAL", 15..=30).cells(|r, _| Cell::text(r.local_addresses())),
+    column("TARGET", 14..=40).cells(|r, _| Cell::name(r.remote_addresses(), Slot::Text)),
+    column("TASK", 12..=30)
+        .priority(3)
+        .cells(|r, _| Cell::name(r.task.as_ref().map_or("", |t| t.0.as_str()), Slot::Dim)),
+    column("NODE", 8..=20)
+        .priority(2)
+        .cells(|r, _| Cell::node(r.task.as_ref().map_or("", |t| t.1.as_str()), Slot::Dim)),
+    column("STATE", 8..=9).cells(|r, _| state_cell(r)),
+    column("OPEN", 4..=5).right().cells(|r, _| Cell::text(r.traffic.open.to_string())),
+    column("TOTAL", 5..=7).priority(4).right().cells(|r, _| Cell::dim(r.traffic.total.to_string())),
+    column("SENT", 8..=9)
+        .priority(1)
+        .right()
+        .cells(|r, _| Cell::text(format_bytes(r.traffic.sent))),
+    column("RECEIVED", 8..=9)
+        .priority(1)
+        .right()
+        .cells(|r, _| Cell::text(format_bytes(r.traffic.received))),
+    column("AGE", 3..=4).priority(5).right().cells(|r, m| Cell::dim(m.age(Some(r.started_at)))),
 ];
 
 fn state_cell(forward: &OpenForward) -> Cell<'static> {
@@ -83,24 +92,25 @@ impl Screen for Forwards {
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = cx.cluster;
         let table = &self.table;
-        let heading = title(cluster, "Forwards", table.rows().len(), table.total, &table.filter);
-        let inner = draw_border(cluster, frame, area, heading, cx.focused);
-        if table.rows().is_empty() {
-            let key = cluster.key_hint(ActionKind::PortForward);
-            let message = if cluster.is_read_only() {
-                "no port forwards in read-only mode".to_owned()
-            } else {
-                format!("no port forwards. Press {key} on a service or a task to add one.")
-            };
-            let hidden = table.hidden_rows("forwards", "addresses, ports");
-            return draw_empty(cluster, frame, inner, hidden, &message);
-        }
+        let key = cluster.key_hint(ActionKind::PortForward);
+        let empty_message = &if cluster.is_read_only() {
+            "no port forwards in read-only mode".to_owned()
+        } else {
+            format!("no port forwards. Press {key} on a service or a task to add one.")
+        };
         let error = table.current().and_then(|forward| forward.error.as_deref());
         let error = error.map(|error| format!("Last error: {}", text::clean(error)));
         let lines =
-            error.iter().flat_map(|e| text::wrap_words(e, inner.width.saturating_sub(2).into()));
+            error.iter().flat_map(|e| text::wrap_words(e, area.width.saturating_sub(4).into()));
         let notes: Vec<_> = lines.map(|line| (line.to_string(), Slot::Warn)).collect();
-        let inner = draw_notes(cluster, frame, inner, &notes);
+        let pane = ListPane {
+            name: "Forwards",
+            empty_message,
+            search_fields: "addresses, ports",
+            notes: &notes,
+            ..ListPane::default()
+        };
+        let Some(inner) = pane.draw(table, cx, frame, area) else { return };
         // Forwards don't depend on the connection to the manager.
         draw_rows_with_staleness(cluster, frame, inner, (table, COLUMNS, cx.focused), false, Some);
     }

@@ -2,22 +2,21 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use ratatui::{Frame, layout::Rect, text::Line};
+use ratatui::{Frame, layout::Rect};
 use skep_action::plan::cleanup::{KeepReason, SwarmImage};
 use skep_base::{sort::SharedSort, text::format_bytes};
-use skep_cluster::{DataKind, Store, Subject};
+use skep_cluster::{DataKind, Store, Subject, hosts::sum_bytes};
 use skep_config::Slot;
 
 use crate::{
     actions::{ActionKind, KeyContext},
     names::{image, order::natural_cmp},
-    pane::{draw_border, draw_empty, draw_notes, draw_rows, title},
-    screen::{Cx, Screen, generic_list::column, volumes::name_list_cell},
+    pane::{draw_rows, list::ListPane},
+    screen::{Cx, Screen, volumes::name_list_cell},
     state::cluster::Cluster,
     table::{
         Row, Sorting, Table,
-        columns::{Cell, Column, Key},
-        order::sort,
+        columns::{Cell, Column, Key, column},
         rows::Rows,
     },
 };
@@ -78,59 +77,28 @@ impl Row for ImageRow {
 const SEARCH_FIELDS: &str = "name, tags, ID, status, nodes, services";
 
 const COLUMNS: &[Column<ImageRow>] = &[
-    column(
-        "IMAGE",
-        (16, 60),
-        0,
-        false,
-        |r, _| Cell::name(&*r.short_name, Slot::Text),
-        |_, _| Key::Position,
-    ),
-    column(
-        "SIZE",
-        (9, 10),
-        0,
-        true,
+    column("IMAGE", 16..=60).cells(|r, _| Cell::name(&*r.short_name, Slot::Text)),
+    column("SIZE", 9..=10).right().sorted(
         |r, _| Cell::text(format_bytes(r.entry.image.size)),
-        |r, _| Key::Number(-(r.entry.image.size as i64)),
+        |r, _| Key::Largest(r.entry.image.size as i64),
     ),
-    column(
-        "AGE",
-        (3, 4),
-        2,
-        true,
+    column("AGE", 3..=4).priority(2).right().sorted(
         |r, m| Cell::dim(m.age(r.entry.image.date)),
         |r, _| Key::newest_first(r.entry.image.date),
     ),
-    column(
-        "STATUS",
-        (13, 17),
-        0,
-        false,
+    column("STATUS", 13..=17).sorted(
         |r, _| Cell::new(r.status(), if r.entry.keep.is_some() { Slot::Dim } else { Slot::Info }),
         |r, _| Key::Number(r.entry.keep.map_or(-1, |reason| reason as i64)),
     ),
-    column(
-        "NODES",
-        (10, 60),
-        0,
-        false,
+    column("NODES", 10..=60).sorted(
         |r, m| name_list_cell(m.names.in_message(&r.hosts.join(" ")), m),
-        |r, _| Key::Number(-(r.hosts.len() as i64)),
+        |r, _| Key::Largest(r.hosts.len() as i64),
     ),
-    column(
-        "SERVICES",
-        (12, 40),
-        1,
-        false,
+    column("SERVICES", 12..=40).priority(1).sorted(
         |r, m| name_list_cell(r.entry.services.join(" "), m),
-        |r, _| Key::Number(-(r.entry.services.len() as i64)),
+        |r, _| Key::Largest(r.entry.services.len() as i64),
     ),
-    column(
-        "ID",
-        (12, 12),
-        3,
-        false,
+    column("ID", 12..=12).priority(3).sorted(
         |r, _| Cell::dim(r.entry.image.short_id()),
         |r, _| Key::text(r.entry.image.short_id()),
     ),
@@ -152,21 +120,24 @@ fn titles() -> Vec<&'static str> {
 }
 
 /// Returns the lines below the table: what a prune would free, and which nodes are missing.
-fn notes(cluster: &Cluster) -> Vec<(String, Slot)> {
+fn notes(cx: Cx<'_>) -> Vec<(String, Slot)> {
+    let cluster = cx.cluster;
     let storage = &cluster.model.storage;
     let overview = &storage.overview;
     let mut notes = Vec::new();
     if let Some(missing) = &overview.missing_specs {
         notes.push((format!("Can't tell which images are needed: {missing}"), Slot::Warn));
     } else if !overview.reclaimable.is_empty() {
-        let bytes = overview.reclaimable.values().copied().fold(0, u64::saturating_add);
+        let is_shown = |node| cx.node().is_none_or(|only| only == node);
+        let shown = overview.reclaimable.iter().filter(|(node, _)| is_shown(*node));
+        let bytes = sum_bytes(shown.map(|(_, bytes)| *bytes));
         let hint = match cluster.key_for(ActionKind::Prune, KeyContext::Table) {
             Some(key) if bytes > 0 && !cluster.is_read_only() => format!(" Press {key} to prune."),
             _ => String::new(),
         };
         notes.push((format!("{} reclaimable.{hint}", format_bytes(bytes)), Slot::Dim));
     }
-    if !storage.images.by_node.is_empty() {
+    if !storage.images.by_node.is_empty() && cx.node().is_none() {
         notes.extend(storage.images.gap(cluster.model.store()).map(|gap| (gap, Slot::Dim)));
     }
     notes
@@ -180,16 +151,21 @@ impl Screen for Images {
         if table.is_fresh(version, cx.cluster.now()) {
             return;
         }
-        let images = &model.storage.overview.images;
-        let mut rows: Vec<ImageRow> =
-            images.iter().map(|entry| ImageRow::new(entry, model.store())).collect();
+        let mut rows = Vec::new();
+        for entry in &model.storage.overview.images {
+            let mut row = ImageRow::new(entry, model.store());
+            if let Some(node) = cx.node() {
+                let Some(keep) = model.storage.overview.verdict(node, &entry.image.id) else {
+                    continue;
+                };
+                row.entry.keep = keep;
+            }
+            rows.push(row);
+        }
         restore_ambiguous_names(&mut rows);
-        let is_match = |row: &&ImageRow| {
+        let sorted = table.arrange(rows.iter(), COLUMNS, model, |row| {
             table.filter.passes_object(row.entry.image.short_id(), || row.search_texts())
-        };
-        let matching: Vec<&ImageRow> = rows.iter().filter(is_match).collect();
-        let key = COLUMNS[table.sort].key;
-        let sorted = sort(&matching, table.reverse, |_| false, |row| key(row, model));
+        });
         let sorted = sorted.into_iter().cloned().collect();
         table.set_rows(sorted, rows.len(), version, cx.cluster.now());
     }
@@ -203,29 +179,28 @@ impl Screen for Images {
         let table = &self.table;
         let listings = &cluster.model.storage.images.by_node;
         let is_listed = listings.values().any(|listing| listing.is_ok());
-        let heading = if is_listed {
-            title(cluster, "Images", table.rows().len(), table.total, &table.filter)
+        let empty_message = if is_listed {
+            "no images"
+        } else if !listings.is_empty() {
+            "no node could be read"
+        } else if !cluster.model.store().nodes_known() {
+            "the node list is unavailable"
+        } else if cluster.model.is_paused() {
+            "not loaded while the screen is paused"
         } else {
-            Line::styled(" Images ? ", cluster.style(Slot::Title))
+            "loading images…"
         };
-        let inner = draw_border(cluster, frame, area, heading, cx.focused);
-        let inner = draw_notes(cluster, frame, inner, &notes(cluster));
-        if table.rows().is_empty() {
-            let message = if is_listed {
-                "no images"
-            } else if !listings.is_empty() {
-                "no node could be read"
-            } else if !cluster.model.store().nodes_known() {
-                "the node list is unavailable"
-            } else if cluster.model.is_paused() {
-                "not loaded while the screen is paused"
-            } else {
-                "loading images…"
-            };
-            let hidden = table.hidden_rows("images", SEARCH_FIELDS);
-            return draw_empty(cluster, frame, inner, hidden, message);
+        let pane = ListPane {
+            name: &cx.title_on_node("Images", area),
+            is_unknown: !is_listed,
+            empty_message,
+            search_fields: SEARCH_FIELDS,
+            notes: &notes(cx),
+            ..ListPane::default()
+        };
+        if let Some(inner) = pane.draw(table, cx, frame, area) {
+            draw_rows(cluster, frame, inner, (table, COLUMNS, cx.focused), Some);
         }
-        draw_rows(cluster, frame, inner, (table, COLUMNS, cx.focused), Some);
     }
 
     fn rows(&self) -> Option<&dyn Rows> {

@@ -26,6 +26,7 @@ pub(crate) mod registry;
 pub(crate) mod screen_state;
 pub(crate) mod secrets;
 pub(crate) mod services;
+pub(crate) mod sibling_tabs;
 pub(crate) mod sites;
 pub(crate) mod stacks;
 pub(crate) mod tasks;
@@ -38,12 +39,13 @@ use ratatui::{
     Frame,
     layout::{Position, Rect},
 };
-use skep_cluster::{ServiceId, Subject, TaskId, Timestamp, grant::ClusterNo};
+use skep_cluster::{NodeId, ServiceId, Subject, TaskId, Timestamp, grant::ClusterNo};
 
 use crate::{
     actions::{ActionKind, KeyContext, views::View},
     state::{cluster::Cluster, effect::Effect},
     table::rows::{Navigable, Rows},
+    widget::text,
 };
 
 /// The context passed to a screen: the clusters, and the screen's position in the layout.
@@ -57,15 +59,29 @@ pub(crate) struct Cx<'a> {
     pub focused: bool,
     /// Whether the screen fills the body instead of being a pane of the Overview.
     pub is_full_size: bool,
-    /// The service or node selected on the Overview, whose tasks the Tasks pane shows.
-    pub task_parent: Option<&'a Subject>,
+    /// The object that the screen is limited to: the service or node selected on the Overview, or
+    /// the node whose disk is listed.
+    pub parent: Option<&'a Subject>,
 }
 
 impl<'a> Cx<'a> {
     /// Creates the context for a focused, full-size screen.
     pub fn new(clusters: &'a [Cluster], index: usize) -> Self {
         let cluster = &clusters[index];
-        Self { clusters, cluster, focused: true, is_full_size: true, task_parent: None }
+        Self { clusters, cluster, focused: true, is_full_size: true, parent: None }
+    }
+
+    /// Returns the node that the screen is limited to.
+    pub fn node(&self) -> Option<&'a NodeId> {
+        let Subject::Node(node) = self.parent? else { return None };
+        Some(node)
+    }
+
+    /// Returns `title` with the name of that node, which leaves room for tabs in `area`.
+    pub fn title_on_node(&self, title: &str, area: Rect) -> String {
+        let Some(node) = self.node() else { return title.to_owned() };
+        let name = text::clean(self.cluster.model.node_name(node));
+        format!("{title} on {}", text::end(&name, usize::from(area.width).saturating_sub(55)))
     }
 
     /// Returns the open clusters.
@@ -105,14 +121,16 @@ pub(crate) enum Handled {
 pub(crate) enum FollowUp {
     /// Opens the logs of all services that have problems.
     OpenProblemLogs,
-    /// Adds or removes the silence of a problem.
-    Silence(Box<skep_triage::Problem>),
+    /// Acknowledges, mutes or silences a problem as the action says, or takes that back.
+    Suppress(ActionKind, Box<skep_triage::Problem>),
     /// Starts one of a problem's steps.
     Step(Box<skep_triage::NextStep>),
     /// Opens the log of a service at the line that one of its tasks logged at this time.
     OpenLogAt(ServiceId, TaskId, Timestamp),
     /// Opens the requests of a site in an access log.
     OpenRequests(sites::RequestLines),
+    /// Plans the update that turns on the rotation of a service's log.
+    RotateLog(ServiceId),
     /// Traces a request to this URL.
     Reach(String),
     /// Switches to another screen.

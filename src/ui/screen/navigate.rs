@@ -1,6 +1,6 @@
 //! Screen visibility, keyboard focus, and navigation between screens.
 
-use skep_cluster::{ServiceId, Subject};
+use skep_cluster::{NodeId, ServiceId, Subject};
 
 use crate::{
     actions::views::{MultiClusterView, View},
@@ -24,6 +24,8 @@ pub(crate) struct Location {
     pane: View,
     is_zoomed: bool,
     is_preview_zoomed: bool,
+    shows_usage: bool,
+    disk_node: Option<NodeId>,
     /// Whether Services listed only the services of one object.
     has_service_scope: bool,
     /// The value of [`Screens::departures`] after this entry was added, which identifies the entry.
@@ -31,6 +33,12 @@ pub(crate) struct Location {
 }
 
 impl Screens {
+    /// Shows `view` as the first screen.
+    pub fn start_with(&mut self, view: View) {
+        self.view = if view == View::Usage { View::Services } else { view };
+        self.show_usage(view == View::Usage);
+    }
+
     /// Returns the focused view. On the Overview, this is the focused pane.
     pub fn focus(&self) -> View {
         match self.view {
@@ -59,19 +67,20 @@ impl Screens {
         }
     }
 
-    /// Returns the object whose tasks the Overview shows, or `None` on other screens.
-    pub fn task_parent(&self, cluster: &Cluster) -> Option<Subject> {
+    /// Returns the object whose tasks the Overview shows, or the node whose disk is listed.
+    pub fn parent(&self, cluster: &Cluster) -> Option<Subject> {
         if self.view != View::Overview {
-            return None;
+            return self.disk_node.clone().map(Subject::Node);
         }
         let view = if self.overview.shows_node_tasks { View::Nodes } else { View::Services };
         Some(self.get(view).subject(cluster).unwrap_or(Subject::Other))
     }
 
     /// Derives the context for `view` from the shared context `cx`.
-    pub fn cx<'a>(&self, view: View, cx: Cx<'a>, task_parent: Option<&'a Subject>) -> Cx<'a> {
+    pub fn cx<'a>(&self, view: View, cx: Cx<'a>, parent: Option<&'a Subject>) -> Cx<'a> {
         let is_full_size = self.view != View::Overview || self.overview.zoomed;
-        Cx { focused: self.focus() == view, is_full_size, task_parent, ..cx }
+        let focused = self.focus() == view && !self.preview.is_focused;
+        Cx { focused, is_full_size, parent, ..cx }
     }
 
     /// Refreshes the rows of the visible screens.
@@ -80,30 +89,35 @@ impl Screens {
             self.all.counts = self.counts(cx.cluster);
         }
         for view in self.visible() {
-            let task_parent = self.task_parent(cx.cluster);
-            let cx = self.cx(*view, cx, task_parent.as_ref());
+            let parent = self.parent(cx.cluster);
+            let cx = self.cx(*view, cx, parent.as_ref());
             self.get_mut(*view).refresh(cx);
+        }
+        // Without this, the charts could open on a service that does nothing.
+        if self.shows_sidebar() && self.focus() == View::Services {
+            self.services.select_busiest(&cx.cluster.model);
         }
     }
 
     /// Returns the object count of each view on the All kinds screen.
     fn counts(&self, cluster: &Cluster) -> Vec<(View, Count)> {
-        let others = View::ALL.iter().copied().filter(|v| !matches!(v, View::Overview | View::All));
+        let is_listed =
+            |view: &View| view.host() == *view && !matches!(view, View::Overview | View::All);
+        let others = View::ALL.iter().copied().filter(is_listed);
         others.map(|view| (view, self.get(view).count(cluster))).collect()
     }
 
     /// Appends the services that the session should keep up to date for the visible screens.
     pub fn collect_polled_services(&self, cx: Cx<'_>, services: &mut Vec<ServiceId>) {
-        let task_parent = self.task_parent(cx.cluster);
+        let parent = self.parent(cx.cluster);
         for view in self.visible() {
-            self.get(*view)
-                .collect_polled_services(self.cx(*view, cx, task_parent.as_ref()), services);
+            self.get(*view).collect_polled_services(self.cx(*view, cx, parent.as_ref()), services);
         }
     }
 
     /// Returns the objects whose usage the visible screens need.
     pub fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {
-        let parent = self.task_parent(cx.cluster);
+        let parent = self.parent(cx.cluster);
         let views = self.visible().iter().filter(|view| self.is_on_screen(**view));
         views
             .flat_map(|view| self.get(*view).sampled_subjects(self.cx(*view, cx, parent.as_ref())))
@@ -143,12 +157,15 @@ impl Screens {
 
     /// Switches to a view. If the view is already shown, it may reset to its initial position.
     pub fn go(&mut self, view: View, cluster: &Cluster) {
-        if view != self.view {
+        let shows_usage = view == View::Usage;
+        let view = if shows_usage { self.usage_list() } else { view };
+        if view != self.view || shows_usage != self.shows_usage || self.disk_node.is_some() {
             self.remember_location();
             self.switch_to(view);
         }
+        self.show_usage(shows_usage);
         self.get_mut(view).on_open(false, cluster);
-        self.preview.unzoom();
+        self.preview.unfocus();
         self.reset_overview_scope();
         self.overview.zoomed = false;
         self.tasks.invalidate();
@@ -163,6 +180,8 @@ impl Screens {
             pane: self.overview.pane(),
             is_zoomed: self.overview.zoomed,
             is_preview_zoomed: self.preview.is_zoomed,
+            shows_usage: self.shows_usage,
+            disk_node: self.disk_node.clone(),
             has_service_scope: self.services.is_scoped(),
             id: self.departures,
         });
@@ -171,7 +190,20 @@ impl Screens {
         }
     }
 
+    /// Limits Images, Volumes and Containers to `node`, or lifts that limit.
+    pub fn set_disk_node(&mut self, node: Option<NodeId>) {
+        if self.disk_node != node {
+            for view in [View::Images, View::Volumes, View::Containers] {
+                self.get_mut(view).rows_mut().into_iter().for_each(|rows| rows.restore_order());
+            }
+            self.disk_node = node;
+            self.invalidate();
+        }
+    }
+
     fn switch_to(&mut self, view: View) {
+        self.show_usage(false);
+        self.set_disk_node(None);
         if view != self.view {
             self.last = Some((self.view, self.tasks.scope.clone()));
             self.view = view;
@@ -196,8 +228,8 @@ impl Screens {
     /// Handles Esc by clearing a filter or the marks, closing a detail pane, or returning to the
     /// previous screen. Returns the ID of the history entry if it has returned to one.
     pub fn go_back(&mut self, cluster: &Cluster) -> Option<u64> {
-        if self.preview.is_zoomed {
-            self.preview.unzoom();
+        if self.preview.has_focus() {
+            self.preview.unfocus();
         } else if self.focused_mut().handle_escape() {
         } else if self.has_visible_marks() {
             self.clear_marks();
@@ -205,6 +237,8 @@ impl Screens {
             self.overview.zoomed = false;
         } else if let Some(location) = self.back.pop() {
             self.switch_to(location.view);
+            self.show_usage(location.shows_usage);
+            self.set_disk_node(location.disk_node);
             self.tasks.scope = location.scope;
             if location.view == View::Services && !location.has_service_scope {
                 self.services.clear_scope();
@@ -228,26 +262,35 @@ impl Screens {
     pub fn can_go_back(&self) -> bool {
         self.view != View::Overview
             || self.overview.zoomed
-            || self.preview.is_zoomed
+            || self.preview.has_focus()
             || !self.back.is_empty()
             || self.focused().handles_escape()
             || self.has_any_marks()
     }
 
-    /// Moves the focus by `delta` panes on the Overview, or by `delta` views elsewhere.
+    /// Returns true if the next pane is the preview of the focused list.
+    pub fn can_focus_preview(&self) -> bool {
+        self.previews_focus() && !self.preview.has_focus() && !self.preview.lacks_room.get()
+    }
+
+    /// Moves the focus to the next or the previous pane. A preview follows its list.
     pub fn cycle_focus(&mut self, delta: isize, cluster: &Cluster) {
-        if self.view == View::Overview {
-            return self.focus_pane(self.overview.next(delta));
+        let has_panes = self.view == View::Overview;
+        if self.can_focus_preview() && (delta > 0 || !has_panes) {
+            self.preview.is_focused = true;
+        } else if self.preview.has_focus() && (delta < 0 || !has_panes) {
+            self.preview.unfocus();
+        } else if has_panes {
+            self.focus_pane(self.overview.next(delta));
+        } else if let Some(tab) = self.next_tab(delta) {
+            self.open_tab(tab, cluster);
         }
-        let index = View::ALL.iter().position(|v| *v == self.view).unwrap_or(0);
-        let next = (index as isize + delta).rem_euclid(View::ALL.len() as isize) as usize;
-        self.go(View::ALL[next], cluster);
     }
 
     /// Focuses a pane of the Overview.
     pub fn focus_pane(&mut self, pane: View) {
         self.overview.focus(pane);
-        self.preview.unzoom();
+        self.preview.unfocus();
         self.tasks.invalidate();
     }
 
@@ -259,7 +302,7 @@ impl Screens {
     /// Zooms the preview of the focused list, or else the focused pane of the Overview.
     pub fn toggle_zoom(&mut self, cluster: &Cluster) {
         if self.preview.is_zoomed {
-            self.preview.unzoom();
+            self.preview.unfocus();
         } else if self.previews_focus() {
             self.preview.is_zoomed = true;
         } else if self.view == View::Overview {

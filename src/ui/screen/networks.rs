@@ -8,11 +8,11 @@ use skep_config::Slot;
 
 use crate::{
     names::order::natural_cmp,
-    screen::generic_list::{List, ListKind, column, usage_cell},
+    screen::generic_list::{List, ListKind, usage_cell},
     state::{cluster::Cluster, column_layout::label_value, model::Model},
     table::{
         Row,
-        columns::{Cell, Column, Key},
+        columns::{Cell, Column, Key, column},
     },
     widget::text,
 };
@@ -77,28 +77,12 @@ impl ListKind for NetworkKind {
     const SEARCH_FIELDS: &'static str = "name, ID, driver, scope, subnets, options, labels, \
         services";
     const COLUMNS: &'static [Column<NetworkRow>] = &[
-        column(
-            "NAME",
-            (20, 40),
-            0,
-            false,
-            |r, _| Cell::name(&*r.network.name, Slot::Text),
-            |_, _| Key::Position,
-        ),
-        column(
-            "DRIVER",
-            (7, 10),
-            6,
-            false,
-            |r, _| Cell::dim(&*r.network.driver),
-            |r, _| Key::text(&*r.network.driver),
-        ),
-        column(
-            "SUBNET",
-            // Wide enough for a whole subnet, which is meaningless without its prefix length.
-            (16, 23),
-            1,
-            false,
+        column("NAME", 20..=40).cells(|r, _| Cell::name(&*r.network.name, Slot::Text)),
+        column("DRIVER", 7..=10)
+            .priority(6)
+            .sorted(|r, _| Cell::dim(&*r.network.driver), |r, _| Key::text(&*r.network.driver)),
+        // Wide enough for a whole subnet, which is meaningless without its prefix length.
+        column("SUBNET", 16..=23).priority(1).sorted(
             |r, _| {
                 let subnets = r.network.format_subnets();
                 Cell::text(subnets.clone()).with_short_form(move |width| {
@@ -108,24 +92,16 @@ impl ListKind for NetworkKind {
             },
             |r, _| Key::text(r.network.format_subnets()),
         ),
-        column(
-            "ADDRESSES",
-            (9, 11),
-            0,
-            true,
+        column("ADDRESSES", 9..=11).right().sorted(
             |r, _| match r.addresses.percent() {
                 Some(percent) if percent >= NEARLY_FULL_PERCENT => {
                     Cell::new(addresses(&r.addresses), Slot::Warn)
                 }
                 _ => Cell::text(addresses(&r.addresses)),
             },
-            |r, _| Key::Number(-(r.addresses.percent().unwrap_or(0) as i64)),
+            |r, _| Key::Largest(r.addresses.percent().unwrap_or(0) as i64),
         ),
-        column(
-            "SERVICES",
-            (8, 9),
-            0,
-            true,
+        column("SERVICES", 8..=9).right().sorted(
             |r, c| {
                 if r.network.ingress || (r.network.attachable && r.services == 0) {
                     Cell::text(r.services.to_string())
@@ -133,32 +109,20 @@ impl ListKind for NetworkKind {
                     usage_cell(r.services, c.store())
                 }
             },
-            |r, _| Key::Number(-(r.services as i64)),
+            |r, _| Key::Largest(r.services as i64),
         ),
-        column(
-            "PROPERTIES",
-            (12, 44),
-            2,
-            false,
+        column("PROPERTIES", 12..=44).priority(2).sorted(
             |r, _| {
                 Cell::dim(flags(&r.network))
                     .with_short_form(|width| text::fit_words(&flags(&r.network), width))
             },
             |r, _| Key::text(flags(&r.network)),
         ),
-        column(
-            "STACK",
-            (5, 20),
-            7,
-            false,
+        column("STACK", 5..=20).priority(7).sorted(
             |r, _| Cell::dim(r.network.stack().map_or("", |s| s)),
             |r, _| Key::text(r.network.stack().map_or("", |s| s)),
         ),
-        column(
-            "AGE",
-            (3, 4),
-            2,
-            true,
+        column("AGE", 3..=4).priority(2).right().sorted(
             |r, m| Cell::dim(m.age(r.network.created)),
             |r, _| Key::newest_first(r.network.created),
         ),

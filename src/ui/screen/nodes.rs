@@ -2,11 +2,7 @@
 
 use std::borrow::Cow;
 
-use ratatui::{
-    Frame,
-    layout::Rect,
-    text::{Line, Span},
-};
+use ratatui::{Frame, layout::Rect};
 use skep_base::text::{bar, format_bytes, format_bytes_ratio, format_cpus};
 use skep_cluster::{
     Availability, DataKind, Node, NodeId, NodeState, StatePart, Subject, hosts::Machine,
@@ -14,7 +10,7 @@ use skep_cluster::{
 use skep_config::Slot;
 
 use crate::{
-    pane::{draw_border, draw_empty, draw_rows, title, unavailable_message},
+    pane::{draw_rows, list::ListPane, unavailable_message},
     screen::{
         Count, Cx, Screen,
         overview::node_meters,
@@ -23,8 +19,8 @@ use crate::{
     state::{cluster::Cluster, model::Model, sampling::Notice},
     table::{
         Sorting, Table,
-        columns::{Cell, Column, Key},
-        order::sort,
+        columns::{Cell, Column, Key, column},
+        health::Health,
         rows::Rows,
     },
 };
@@ -41,10 +37,10 @@ pub(crate) fn state_color(node: &Node) -> Slot {
 /// Returns the status glyph for a node.
 pub(crate) fn glyph(node: &Node) -> Cell<'static> {
     match (&node.state, &node.availability) {
-        (NodeState::Down | NodeState::Disconnected, _) => Cell::new("✗", Slot::Critical),
+        (NodeState::Down | NodeState::Disconnected, _) => Health::Down.cell(),
         (NodeState::Ready, Availability::Active) if node.is_leader() => Cell::new("★", Slot::Title),
-        (NodeState::Ready, Availability::Active) => Cell::new("●", Slot::Ok),
-        _ => Cell::new("!", Slot::Warn),
+        (NodeState::Ready, Availability::Active) => Health::Healthy.cell(),
+        _ => Health::Degraded.cell(),
     }
 }
 
@@ -123,14 +119,9 @@ impl HasUsage for Node {
 }
 
 pub const COLUMNS: &[Column<Node>] = &[
-    Column {
-        title: "",
-        min: 1,
-        max: 1,
-        drop_priority: 0,
-        align_right: false,
-        cell: |n, _| glyph(n),
-        key: |n, _| {
+    column("", 1..=1).sorted(
+        |n, _| glyph(n),
+        |n, _| {
             let rank = match (&n.state, &n.availability) {
                 (NodeState::Down | NodeState::Disconnected, _) => 0,
                 (NodeState::Ready, Availability::Active) => 2 + i64::from(n.manager.is_none()),
@@ -138,73 +129,40 @@ pub const COLUMNS: &[Column<Node>] = &[
             };
             Key::Number(rank)
         },
-    },
-    Column {
-        title: "NAME",
-        min: 12,
-        max: 30,
-        drop_priority: 0,
-        align_right: false,
-        cell: |n, _| Cell::node(&*n.hostname, state_color(n)),
-        key: |_, _| Key::Position,
-    },
-    Column {
-        title: "ROLE",
-        min: 6,
-        max: 8,
-        drop_priority: 1,
-        align_right: false,
-        cell: |n, c| {
+    ),
+    column("NAME", 12..=30).cells(|n, _| Cell::node(&*n.hostname, state_color(n))),
+    column("ROLE", 6..=8).priority(1).sorted(
+        |n, c| {
             let is_unreachable = c.store().health().lost_managers.contains(&n.id);
             Cell::new(role(n), if is_unreachable { Slot::Critical } else { Slot::Text })
         },
-        key: |n, _| Key::text(n.role.as_str()),
-    },
-    Column {
-        title: STATUS,
-        min: 5,
-        max: 12,
-        drop_priority: 0,
-        align_right: false,
-        cell: |n, _| {
+        |n, _| Key::text(n.role.as_str()),
+    ),
+    column(STATUS, 5..=12).sorted(
+        |n, _| {
             let slot = if n.state == NodeState::Ready { Slot::Dim } else { state_color(n) };
             Cell::new(n.state.as_str(), slot)
         },
-        key: |n, _| Key::text(n.state.as_str()),
-    },
-    Column {
-        title: AVAILABILITY,
-        min: 5,
-        max: 6,
-        drop_priority: 2,
-        align_right: false,
-        cell: |n, _| match n.availability {
+        |n, _| Key::text(n.state.as_str()),
+    ),
+    column(AVAILABILITY, 5..=6).priority(2).sorted(
+        |n, _| match n.availability {
             Availability::Active => Cell::dim("active"),
             _ => Cell::new(n.availability.as_str(), Slot::Warn),
         },
-        key: |n, _| Key::text(n.availability.as_str()),
-    },
-    Column {
-        title: "TASKS",
-        min: 3,
-        max: 5,
-        drop_priority: 1,
-        align_right: true,
-        cell: |n, c: &Model| {
+        |n, _| Key::text(n.availability.as_str()),
+    ),
+    column("TASKS", 3..=5).priority(1).right().sorted(
+        |n, c: &Model| {
             task_stat_cell(c, || Cell::text(c.store().node_tally(&n.id).running.to_string()))
         },
-        key: |n, c| Key::Number(-(c.store().node_tally(&n.id).running as i64)),
-    },
+        |n, c| Key::Largest(c.store().node_tally(&n.id).running as i64),
+    ),
     node_meters::CPU,
     node_meters::MEMORY,
     node_meters::DISK,
-    Column {
-        title: "CPU RESERVED",
-        min: 12,
-        max: 24,
-        drop_priority: 4,
-        align_right: false,
-        cell: |n, c| {
+    column("CPU RESERVED", 12..=24).priority(4).sorted(
+        |n, c| {
             task_stat_cell(c, || {
                 reservation_cell(
                     c.store().node_tally(&n.id).nano_cpus,
@@ -213,132 +171,71 @@ pub const COLUMNS: &[Column<Node>] = &[
                 )
             })
         },
-        key: |n, c| Key::Number(-(c.store().node_tally(&n.id).nano_cpus as i64)),
-    },
-    Column {
-        title: "MEM RESERVED",
-        min: 12,
-        max: 24,
-        drop_priority: 4,
-        align_right: false,
-        cell: |n, c| {
+        |n, c| Key::Largest(c.store().node_tally(&n.id).nano_cpus as i64),
+    ),
+    column("MEM RESERVED", 12..=24).priority(4).sorted(
+        |n, c| {
             task_stat_cell(c, || {
                 reservation_cell(c.store().node_tally(&n.id).memory, n.memory, format_bytes_ratio)
             })
         },
-        key: |n, c| Key::Number(-(c.store().node_tally(&n.id).memory as i64)),
-    },
-    Column {
-        title: "ADDRESS",
-        min: 13,
-        max: 23,
-        drop_priority: 6,
-        align_right: false,
-        cell: |n, _| Cell::dim(&*n.addr),
-        key: |n, _| Key::text(&*n.addr),
-    },
-    Column {
-        title: "ENGINE",
-        min: 10,
-        max: 20,
-        drop_priority: 7,
-        align_right: false,
-        cell: |n, c| version(n, c, 0),
-        key: |n, _| Key::text(&*n.engine),
-    },
-    Column {
-        title: KERNEL,
-        min: 8,
-        max: 20,
-        drop_priority: 13,
-        align_right: false,
-        cell: |n, c| version(n, c, 1),
-        key: |n, c| Key::text(c.versions(n)[1].unwrap_or_default()),
-    },
-    Column {
-        title: SYSTEM,
-        min: 9,
-        max: 24,
-        drop_priority: 14,
-        align_right: false,
-        cell: |n, c| version(n, c, 2),
-        key: |n, c| Key::text(c.versions(n)[2].unwrap_or_default()),
-    },
-    Column {
-        title: LOAD,
-        min: 5,
-        max: 7,
-        drop_priority: 5,
-        align_right: true,
-        cell: |n, c| machine(n, c, |m| m.load.map(|load| Cell::text(format!("{:.2}", load[0])))),
-        key: |n, c| {
+        |n, c| Key::Largest(c.store().node_tally(&n.id).memory as i64),
+    ),
+    column("ADDRESS", 13..=23)
+        .priority(6)
+        .sorted(|n, _| Cell::dim(&*n.addr), |n, _| Key::text(&*n.addr)),
+    column("ENGINE", 10..=20)
+        .priority(7)
+        .sorted(|n, c| version(n, c, 0), |n, _| Key::text(&*n.engine)),
+    column(KERNEL, 8..=20)
+        .priority(13)
+        .sorted(|n, c| version(n, c, 1), |n, c| Key::text(c.versions(n)[1].unwrap_or_default())),
+    column(SYSTEM, 9..=24)
+        .priority(14)
+        .sorted(|n, c| version(n, c, 2), |n, c| Key::text(c.versions(n)[2].unwrap_or_default())),
+    column(LOAD, 5..=7).priority(5).right().sorted(
+        |n, c| machine(n, c, |m| m.load.map(|load| Cell::text(format!("{:.2}", load[0])))),
+        |n, c| {
             let load = c.node_status(&n.id).and_then(|status| status.machine.as_ref()?.load);
-            Key::Number(load.map_or(1, |load| (load[0] * -100.0) as i64))
+            Key::largest_first(load.map(|load| load[0]))
         },
-    },
-    Column {
-        title: MEM_FREE,
-        min: 8,
-        max: 14,
-        drop_priority: 11,
-        align_right: true,
-        cell: |n, c| machine(n, c, |m| Some(free_bytes_cell(m.available_memory?, m.memory?))),
-        key: |n, c| {
+    ),
+    column(MEM_FREE, 8..=14).priority(11).right().sorted(
+        |n, c| machine(n, c, |m| Some(free_bytes_cell(m.available_memory?, m.memory?))),
+        |n, c| {
             let free =
                 c.node_status(&n.id).and_then(|status| status.machine.as_ref()?.available_memory);
             Key::Number(free.map_or(i64::MAX, |free| free as i64))
         },
-    },
-    Column {
-        title: DISK_FREE,
-        min: 9,
-        max: 14,
-        drop_priority: 5,
-        align_right: true,
-        cell: |n, c| {
+    ),
+    column(DISK_FREE, 9..=14).priority(5).right().sorted(
+        |n, c| {
             machine(n, c, |m| {
                 m.fullest_disk().map(|disk| free_bytes_cell(disk.free, disk.usable()))
             })
         },
-        key: |n, c| {
+        |n, c| {
             let disk =
                 c.node_status(&n.id).and_then(|status| status.machine.as_ref()?.fullest_disk());
             Key::Number(disk.map_or(i64::MAX, |disk| disk.free as i64))
         },
-    },
-    Column {
-        title: RECLAIMABLE,
-        min: 11,
-        max: 12,
-        drop_priority: 15,
-        align_right: true,
-        cell: |n, c| match c.storage.overview.reclaimable.get(&n.id) {
+    ),
+    column(RECLAIMABLE, 11..=12).priority(15).right().sorted(
+        |n, c| match c.storage.overview.reclaimable.get(&n.id) {
             Some(bytes) => Cell::text(format_bytes(*bytes)),
             None => Cell::routine("?"),
         },
-        key: |n, c| {
+        |n, c| {
             let bytes = c.storage.overview.reclaimable.get(&n.id);
-            Key::Number(bytes.map_or(1, |bytes| (*bytes as i64).saturating_neg()))
+            Key::largest_first(bytes.map(|bytes| *bytes as f64))
         },
-    },
-    Column {
-        title: "MESSAGE",
-        min: 12,
-        max: 40,
-        drop_priority: 5,
-        align_right: false,
-        cell: |n, _| Cell::new(&*n.message, Slot::Warn),
-        key: |n, _| Key::text(&*n.message),
-    },
-    Column {
-        title: "LABELS",
-        min: 10,
-        max: 60,
-        drop_priority: 9,
-        align_right: false,
-        cell: |n, _| Cell::dim(labels(n)),
-        key: |n, _| Key::text(labels(n)),
-    },
+    ),
+    column("MESSAGE", 12..=40)
+        .priority(5)
+        .sorted(|n, _| Cell::new(&*n.message, Slot::Warn), |n, _| Key::text(&*n.message)),
+    column("LABELS", 10..=60)
+        .priority(9)
+        .sorted(|n, _| Cell::dim(labels(n)), |n, _| Key::text(labels(n))),
 ];
 
 /// The columns that only a node's own engine or host can fill.
@@ -460,10 +357,9 @@ impl Screen for Nodes {
         }
         let store = model.store();
         let nodes = model.order.nodes.iter().filter_map(|id| store.node(id));
-        let is_match = |n: &&Node| table.filter.passes_object(n.id.as_str(), || search_texts(n));
-        let matching: Vec<_> = nodes.filter(is_match).collect();
-        let key = COLUMNS[table.sort].key;
-        let sorted = sort(&matching, table.reverse, |_| false, |n| key(n, model));
+        let sorted = table.arrange(nodes, COLUMNS, model, |node| {
+            table.filter.passes_object(node.id.as_str(), || search_texts(node))
+        });
         let rows = table.sorted_by_label(sorted.into_iter().map(|n| n.id.clone()).collect(), store);
         table.set_rows(rows, store.nodes().len(), model.cache_key(SOURCE_KINDS), cx.cluster.now());
         table.jump_to_match(|id| store.node(id).map(|node| &*node.hostname));
@@ -476,24 +372,19 @@ impl Screen for Nodes {
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = cx.cluster;
         let table = &self.table;
-        let mut heading = title(cluster, "Nodes", table.rows().len(), table.total, &table.filter);
-        if !cluster.model.store().nodes_known() {
-            heading = Line::styled(" Nodes ? ", cluster.style(Slot::Title));
-        }
         let store = cluster.model.store();
         let shown = Vec::from_iter(table.visible_rows().iter().filter_map(|id| store.node(id)));
-        if has_meters(cx)
-            && let Some(note) = node_meters::scope_note(&shown, &cluster.model)
-        {
-            heading.push_span(Span::styled(format!("· {note} "), cluster.style(Slot::Dim)));
-        }
-        let inner = draw_border(cluster, frame, area, heading, cx.focused);
-        if table.rows().is_empty() {
-            let unknown = unavailable_message(cluster, StatePart::Nodes);
-            let empty_message = unknown.as_deref().unwrap_or("no nodes");
-            let hidden = table.hidden_rows("nodes", SEARCH_FIELDS);
-            return draw_empty(cluster, frame, inner, hidden, empty_message);
-        }
+        let note = has_meters(cx).then(|| node_meters::scope_note(&shown, &cluster.model));
+        let unknown = unavailable_message(cluster, StatePart::Nodes);
+        let pane = ListPane {
+            name: "Nodes",
+            remark: note.flatten(),
+            is_unknown: !store.nodes_known(),
+            empty_message: unknown.as_deref().unwrap_or("no nodes"),
+            search_fields: SEARCH_FIELDS,
+            ..ListPane::default()
+        };
+        let Some(inner) = pane.draw(table, cx, frame, area) else { return };
         draw_rows(cluster, frame, inner, (table, &columns(cx), cx.focused), |id| store.node(id));
         if cx.is_full_size {
             let notice = access_notice(cluster, "host metrics", table.visible_rows());

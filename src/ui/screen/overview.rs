@@ -2,7 +2,7 @@
 //! events. A wide terminal also has a sidebar with the sites, the problems and the charts.
 
 pub(crate) mod node_meters;
-mod sidebar;
+pub(crate) mod sidebar;
 
 use std::cell::Cell;
 
@@ -50,7 +50,7 @@ const WIDE_RIGHT_PERCENT: u16 = 38;
 /// The width of the Nodes pane without the names: its borders, and the role and tasks of each node.
 const NODES_WIDTH_WITHOUT_NAMES: u16 = 22;
 /// Like [`NODES_WIDTH_WITHOUT_NAMES`], with room for the bars of three meters.
-const METERS_WIDTH_WITHOUT_NAMES: u16 = 36;
+const METERS_WIDTH_WITHOUT_NAMES: u16 = 45;
 /// The width of the Services pane without the names: its borders, and the replicas, tag and update
 /// of each service.
 const SERVICES_WIDTH_WITHOUT_NAMES: u16 = 50;
@@ -59,8 +59,6 @@ const MAX_SERVICE_NAME_WIDTH: usize = 45;
 const MIN_PANE_WIDTH: u16 = 30;
 /// The most lines that the Sites pane and the Problems pane each have.
 const MAX_SIDEBAR_LINES: u16 = 6;
-/// The height at which the preview, and the tasks and events below it, are comfortable to read.
-const LOWER_PANES_HEIGHT: u16 = 21;
 
 /// What the layout needs to know about the cluster. None of it depends on the cursor.
 #[derive(Clone, Copy, Debug, Default)]
@@ -231,11 +229,14 @@ impl Screens {
         self.view != View::Overview || panes.any(|(pane, is_shown)| pane == view && is_shown)
     }
 
+    /// Returns true if the last frame had `view`, as the whole screen or as a pane.
+    pub fn is_shown(&self, view: View) -> bool {
+        self.visible().contains(&view) && self.is_on_screen(view)
+    }
+
     /// Returns the services on screen, unless the user is away.
     pub fn listed_services(&self, cluster: &Cluster) -> Vec<ServiceId> {
-        let is_listed =
-            self.visible().contains(&View::Services) && self.is_on_screen(View::Services);
-        if !is_listed || cluster.sampling.is_idle(cluster.now()) {
+        if !self.is_shown(View::Services) || cluster.sampling.is_idle(cluster.now()) {
             return Vec::new();
         }
         let table = &self.services.table;
@@ -358,12 +359,10 @@ impl Screens {
             right_height = if needs.has_charts { 0 } else { right_height.saturating_add(others) };
         }
         let desired_top = pane_height(self.services.table.line_count()).max(right_height);
-        // The services take half of the height, and more once the other panes have enough.
-        let spare_height = area.height.saturating_sub(LOWER_PANES_HEIGHT);
-        let max_top = spare_height.clamp(area.height / 2, area.height - area.height / 5 * 2);
+        let max_top = area.height - area.height * 2 / 5;
         let top = match split.top_height {
             Some(dragged) => dragged.clamp(4, area.height - 12),
-            None => desired_top.clamp(7, max_top),
+            None => desired_top.clamp(7, max_top.min(area.height - 12)),
         };
         let dragged_middle = split.middle_height.map(|n| n.clamp(4, area.height - top - 6));
         if !self.preview.has_subject() {
@@ -455,8 +454,8 @@ impl Screens {
 
     /// Draws the current screen, leaving the bottom `reserved_rows` rows free.
     pub fn draw(&self, shared_cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect, reserved_rows: u16) {
-        let task_parent = self.task_parent(shared_cx.cluster);
-        let cx = |view| self.cx(view, shared_cx, task_parent.as_ref());
+        let parent = self.parent(shared_cx.cluster);
+        let cx = |view| self.cx(view, shared_cx, parent.as_ref());
         let clip = |pane: Rect| {
             let available = (area.bottom() - reserved_rows.min(area.height)).saturating_sub(pane.y);
             Rect { height: pane.height.min(available), ..pane }
@@ -504,7 +503,7 @@ impl Screens {
         if let Some(area) = problems {
             sidebar::draw_problems(cluster, frame, area);
         }
-        if let (Some(area), Some(subject)) = (charts, &task_parent) {
+        if let (Some(area), Some(subject)) = (charts, &parent) {
             let traffic = self.preview.traffic.as_ref().filter(|_| subject.service().is_some());
             charts::draw_pane(
                 cluster,
@@ -519,9 +518,13 @@ impl Screens {
         }
         let preview = preview.map(clip).filter(|area| area.height > 2);
         self.preview.lacks_room.set(self.preview.has_subject() && preview.is_none());
-        self.preview.area.set(preview.unwrap_or_default());
+        self.preview.area.take();
+        self.tab_areas.take();
         if let Some(area) = preview {
-            self.preview.draw(cluster, self.preview_role(), frame, area);
+            self.tab_areas.replace(self.preview.draw(cluster, self.preview_role(), frame, area));
+        }
+        if !self.preview.is_zoomed {
+            self.draw_sibling_tabs(cluster, frame, area);
         }
         self.overview.pane_links.take();
         if self.has_hidden_panes(area) {
@@ -535,6 +538,9 @@ impl Screens {
         let dim = cluster.style(Slot::Dim);
         let key = cluster.key_hint(ActionKind::NextPane);
         let mut line = Line::from(Span::styled(format!(" {key}: "), dim));
+        if self.can_focus_preview() {
+            line.push_span(Span::styled("preview, ", dim));
+        }
         let mut links = Vec::new();
         for distance in 1..PANES.len() {
             let pane = self.overview.next(distance as isize);

@@ -1,8 +1,17 @@
 //! Generates the structs that hold the screens, from the lists in [`crate::actions::views`].
 
+use std::cell::RefCell;
+
+use ratatui::layout::Rect;
+use skep_cluster::NodeId;
+
 use crate::{
     actions::views::{MultiClusterView, View, kinds, multi_cluster_kinds},
-    screen::{Screen, navigate::Location, overview::Overview, preview::Preview, tasks::TaskScope},
+    screen::{
+        Screen, navigate::Location, overview::Overview, preview::Preview, services,
+        sibling_tabs::TabTarget, tasks::TaskScope,
+    },
+    state::column_layout::ColumnLayout,
 };
 
 macro_rules! screens {
@@ -19,16 +28,28 @@ macro_rules! screens {
             /// Set while a command from a page runs. The page's object then replaces the cursor and
             /// the marks, which the page hides. A page without an object has `Subject::Other`.
             pub page_subject: Option<skep_cluster::Subject>,
+            /// Whether the current list is sorted by memory, until the user leaves it.
+            pub shows_usage: bool,
+            /// The columns of Services while it shows usage.
+            pub usage_layout: ColumnLayout,
+            /// The node whose images, volumes or containers are listed below its Disk tab.
+            pub disk_node: Option<NodeId>,
+            /// Where the last frame had the label of each tab.
+            pub tab_areas: RefCell<Vec<(Rect, TabTarget)>>,
             pub overview: Overview,
             pub preview: Preview,
             $($(#[$attr])* pub $module: crate::screen::$module::$view,)*
         }
 
         impl Screens {
-            /// Creates the screens in their initial state, showing `view`.
-            pub fn new(view: View) -> Self {
+            /// Creates the screens in their initial state, showing the Overview.
+            pub fn new() -> Self {
                 Self {
-                    view,
+                    view: View::Overview,
+                    shows_usage: false,
+                    usage_layout: services::usage_layout(),
+                    disk_node: None,
+                    tab_areas: RefCell::default(),
                     back: Vec::new(),
                     departures: 0,
                     last: None,
@@ -43,6 +64,7 @@ macro_rules! screens {
             pub fn get(&self, view: View) -> &dyn Screen {
                 match view {
                     View::Overview => self.get(self.overview.pane()),
+                    View::Usage => &self.services,
                     $($(#[$attr])* View::$view => &self.$module,)*
                 }
             }
@@ -51,6 +73,7 @@ macro_rules! screens {
             pub fn get_mut(&mut self, view: View) -> &mut dyn Screen {
                 match view {
                     View::Overview => self.get_mut(self.overview.pane()),
+                    View::Usage => &mut self.services,
                     $($(#[$attr])* View::$view => &mut self.$module,)*
                 }
             }

@@ -7,54 +7,47 @@ use std::{
     time::Duration,
 };
 
-use ratatui::{Frame, layout::Rect, text::Line};
+use ratatui::{Frame, layout::Rect};
 use skep_base::text::format_age;
 use skep_cluster::{
     DataKind, Mode, PortRange, PublishMode, Service, ServiceId, ServiceProgress, StatePart,
     Subject, Timestamp, UpdateState, UpdateStatus,
     scheduling::{NodeLossImpact, nodes_awaiting_activation, worst_node_loss},
+    usage::Metric,
 };
 use skep_config::Slot;
 use skep_triage::{Severity, facts::sites::Figures};
 
 use crate::{
     actions::ActionKind,
-    pane::{draw_border, draw_empty, title, unavailable_message},
+    pane::{list::ListPane, unavailable_message},
     screen::{
         Count, Cx, Screen,
         problems::format,
         usage::columns::{
-            HasUsage, cpu_column, draw_rows_with_usage, memory_column, memory_limit_column,
-            sampled_rows,
+            self as usage, HasUsage, cpu_column, draw_rows_with_usage, memory_column,
+            memory_limit_column, sampled_rows,
         },
     },
-    state::{cluster::Cluster, model::Model},
+    state::{
+        cluster::Cluster,
+        column_layout::{ChosenColumn, ColumnLayout},
+        model::Model,
+    },
     table::{
         Sorting, Table,
-        columns::{Cell, Column, Key},
+        columns::{Cell, Column, Key, column},
+        health::Health,
         order::sort,
         rows::Rows,
     },
     widget::text,
 };
 
-/// The health of a service, ordered from worst to best.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Health {
-    Down,
-    Degraded,
-    /// The engine lists the service, but its data can't be decoded.
-    Unreadable,
-    Converging,
-    Healthy,
-    /// The service is meant to run no task, and runs none.
-    Stopped,
-}
-
 /// Returns the health of a service.
 pub fn health(service: &Service, model: &Model) -> Health {
     if service.is_unreadable {
-        return Health::Unreadable;
+        return Health::Unknown;
     }
     let missing = model.store().service_progress(service);
     let is_update_paused = service
@@ -69,41 +62,11 @@ pub fn health(service: &Service, model: &Model) -> Health {
         Health::Degraded
     } else if service.is_updating() || !missing.is_satisfied() {
         // Replicas are missing but there is no finding, so the service is still converging.
-        Health::Converging
+        Health::Changing
     } else if missing.running == 0 && !service.wants_tasks() {
         Health::Stopped
     } else {
         Health::Healthy
-    }
-}
-
-impl Health {
-    /// Returns true if the service needs no attention, and nothing about it is in progress.
-    pub fn is_calm(self) -> bool {
-        self >= Self::Healthy
-    }
-
-    /// Returns the status glyph and its color.
-    pub fn glyph_and_color(self) -> (&'static str, Slot) {
-        match self {
-            Self::Down => ("✗", Slot::Critical),
-            Self::Degraded => ("!", Slot::Warn),
-            Self::Unreadable => ("?", Slot::Warn),
-            Self::Converging => ("◐", Slot::Busy),
-            Self::Healthy => ("●", Slot::Ok),
-            Self::Stopped => ("○", Slot::Dim),
-        }
-    }
-
-    /// Returns the color for the service's replicas.
-    pub fn slot(self) -> Slot {
-        match self {
-            Self::Down => Slot::Critical,
-            Self::Degraded | Self::Unreadable => Slot::Warn,
-            Self::Converging => Slot::Busy,
-            Self::Healthy => Slot::Text,
-            Self::Stopped => Slot::Dim,
-        }
     }
 }
 
@@ -364,9 +327,8 @@ fn traffic_cell(
 
 /// Returns a key that sorts the service with the highest figure first.
 fn traffic_key(service: &Service, model: &Model, pick: fn(Figures) -> Option<f64>) -> Key<'static> {
-    let figure =
-        model.traffic.get(&service.id, model.now).and_then(|traffic| pick(traffic.figures));
-    Key::Number(figure.map_or(1, |figure| (figure * -1e6) as i64))
+    let traffic = model.traffic.get(&service.id, model.now);
+    Key::largest_first(traffic.and_then(|traffic| pick(traffic.figures)))
 }
 
 impl HasUsage for Service {
@@ -375,57 +337,36 @@ impl HasUsage for Service {
     }
 }
 
+/// Defines a column that only the usage layout has, whose cell and sort key depend on a metric.
+macro_rules! metric_column {
+    ($title:literal, $cell:ident, $key:ident, $metric:ident) => {
+        column($title, 7..=11).priority(Column::<Service>::ON_REQUEST).right().sorted(
+            |s, m| usage::$cell(s, m, Metric::$metric),
+            |s, m| usage::$key(s, m, Metric::$metric),
+        )
+    };
+}
+
 pub const COLUMNS: &[Column<Service>] = &[
-    Column {
-        title: "",
-        min: 1,
-        max: 1,
-        drop_priority: 0,
-        align_right: false,
-        cell: status_cell,
-        key: status_key,
-    },
-    Column {
-        title: "NAME",
-        min: 16,
-        max: 40,
-        drop_priority: 0,
-        align_right: false,
-        cell: |s, _| Cell::name(&*s.name, text_color(s)),
-        key: |_, _| Key::Position,
-    },
-    Column {
-        title: "STACK",
-        min: 8,
-        max: 24,
-        drop_priority: Column::<Service>::ON_REQUEST,
-        align_right: false,
-        cell: |s, _| Cell::name(s.stack.as_deref().unwrap_or(""), Slot::Dim),
-        key: |s, _| Key::text(s.stack.as_deref().unwrap_or("")),
-    },
-    Column {
-        title: "MODE",
-        min: 4,
-        max: 10,
-        drop_priority: 7,
-        align_right: false,
-        cell: |s, _| {
+    column("", 1..=1).sorted(status_cell, status_key),
+    column("NAME", 16..=40).cells(|s, _| Cell::name(&*s.name, text_color(s))),
+    column("STACK", 8..=24).priority(Column::<Service>::ON_REQUEST).sorted(
+        |s, _| Cell::name(s.stack.as_deref().unwrap_or(""), Slot::Dim),
+        |s, _| Key::text(s.stack.as_deref().unwrap_or("")),
+    ),
+    column("MODE", 4..=10).priority(7).sorted(
+        |s, _| {
             Cell::dim(match s.mode {
                 Mode::Replicated(_) => "repl",
                 Mode::ReplicatedJob { .. } => "repl job",
                 ref other => other.as_str(),
             })
         },
-        key: |s, _| Key::text(s.mode.as_str()),
-    },
-    Column {
-        title: "REPLICAS",
-        min: 8,
-        max: 20,
-        drop_priority: 0,
-        align_right: false,
-        cell: |s, c| Cell::new(replicas(s, c), health(s, c).slot()),
-        key: |s, c| {
+        |s, _| Key::text(s.mode.as_str()),
+    ),
+    column("REPLICAS", 8..=20).sorted(
+        |s, c| Cell::new(replicas(s, c), health(s, c).slot()),
+        |s, c| {
             let counts = c.store().service_progress(s);
             Key::Number(if counts.job.is_some() {
                 counts.running as i64 - counts.desired as i64
@@ -433,84 +374,73 @@ pub const COLUMNS: &[Column<Service>] = &[
                 -(counts.shortfall() as i64)
             })
         },
-    },
-    Column {
-        title: "IMAGE",
-        min: 20,
-        max: 44,
-        drop_priority: 1,
-        align_right: false,
-        cell: |s, _| {
+    ),
+    column("IMAGE", 20..=44).priority(1).sorted(
+        |s, _| {
             if s.is_unreadable {
                 Cell::new("unreadable", Slot::Warn)
             } else {
                 Cell::image(&s.image, text_color(s))
             }
         },
-        key: |s, _| Key::text(&*s.image),
-    },
+        |s, _| Key::text(&*s.image),
+    ),
     cpu_column(),
     memory_column(),
     memory_limit_column(),
-    Column {
-        title: RATE,
-        min: 5,
-        max: 6,
-        drop_priority: 3,
-        align_right: true,
-        cell: |s, c| traffic_cell(s, c, |[rate, ..]| rate),
-        key: |s, c| traffic_key(s, c, |figures| Some(figures.per_second)),
-    },
-    Column {
-        title: FAILED,
-        min: 6,
-        max: 7,
-        drop_priority: 3,
-        align_right: true,
-        cell: |s, c| traffic_cell(s, c, |[_, failed, _]| failed),
-        key: |s, c| traffic_key(s, c, |figures| figures.failed_share),
-    },
-    Column {
-        title: "UPDATE",
-        min: 9,
-        max: 15,
-        drop_priority: 2,
-        align_right: false,
-        cell: update_cell,
-        key: |s, _| Key::text(s.update.as_ref().map_or("", |u| u.state.as_str())),
-    },
-    Column {
-        title: "PORTS",
-        min: 9,
-        max: 30,
-        drop_priority: 4,
-        align_right: false,
-        cell: |s, _| Cell::dim(ports(s)).with_short_form(|width| format_ports_compact(s, width)),
-        key: |s, _| Key::Number(s.ports.first().map_or(0, |p| i64::from(p.published))),
-    },
-    Column {
-        title: "SPARE",
-        min: 5,
-        max: 7,
-        drop_priority: Column::<Service>::ON_REQUEST,
-        align_right: false,
-        cell: spare_cell,
-        key: |s, c| {
-            let surviving_permille =
-                |loss: NodeLossImpact| (loss.remaining * 1_000 / loss.desired.max(1)) as i64;
-            Key::Number(worst_node_loss(c.store(), s).map_or(i64::MAX, surviving_permille))
-        },
-    },
-    Column {
-        title: "CHANGED",
-        min: 4,
-        max: 7,
-        drop_priority: 5,
-        align_right: true,
-        cell: |s, c| Cell::dim(c.age(c.store().spec_changed_at(s))),
-        key: |s, c| Key::newest_first(c.store().spec_changed_at(s)),
-    },
+    column(RATE, 5..=6).priority(3).right().sorted(
+        |s, c| traffic_cell(s, c, |[rate, ..]| rate),
+        |s, c| traffic_key(s, c, |figures| Some(figures.per_second)),
+    ),
+    column(FAILED, 6..=7).priority(3).right().sorted(
+        |s, c| traffic_cell(s, c, |[_, failed, _]| failed),
+        |s, c| traffic_key(s, c, |figures| figures.failed_share),
+    ),
+    column("UPDATE", 9..=15)
+        .priority(2)
+        .sorted(update_cell, |s, _| Key::text(s.update.as_ref().map_or("", |u| u.state.as_str()))),
+    column("PORTS", 9..=30).priority(4).sorted(
+        |s, _| Cell::dim(ports(s)).with_short_form(|width| format_ports_compact(s, width)),
+        |s, _| Key::Number(s.ports.first().map_or(0, |p| i64::from(p.published))),
+    ),
+    column("SPARE", 5..=7).priority(Column::<Service>::ON_REQUEST).sorted(spare_cell, |s, c| {
+        let surviving_permille =
+            |loss: NodeLossImpact| (loss.remaining * 1_000 / loss.desired.max(1)) as i64;
+        Key::Number(worst_node_loss(c.store(), s).map_or(i64::MAX, surviving_permille))
+    }),
+    column("CHANGED", 4..=7).priority(5).right().sorted(
+        |s, c| Cell::dim(c.age(c.store().spec_changed_at(s))),
+        |s, c| Key::newest_first(c.store().spec_changed_at(s)),
+    ),
+    metric_column!("CPU/LIMIT", limit_cell, limit_key, Cpu),
+    metric_column!("MEM RSV", reserved_cell, reserved_key, Memory),
+    metric_column!("CPU RSV", reserved_cell, reserved_key, Cpu),
+    metric_column!("NET IN", rate_cell, key, NetworkIn),
+    metric_column!("NET OUT", rate_cell, key, NetworkOut),
+    metric_column!("READ", rate_cell, key, DiskRead),
+    metric_column!("WRITE", rate_cell, key, DiskWrite),
 ];
+
+/// Returns the columns that `%` shows by default.
+pub(super) fn usage_layout() -> ColumnLayout {
+    let titles = [
+        "",
+        "NAME",
+        "REPLICAS",
+        "MEM",
+        "CPU",
+        "MEM/LIMIT",
+        "MEM RSV",
+        "NET IN",
+        "NET OUT",
+        "CPU/LIMIT",
+        "CPU RSV",
+        "WRITE",
+        "READ",
+    ];
+    let index_of = |title: &&str| COLUMNS.iter().position(|column| column.title == *title);
+    titles.iter().filter_map(index_of).map(ChosenColumn::Builtin).collect()
+}
 
 /// The object kinds that the rows depend on. A service's health depends on its tasks and nodes.
 const SOURCE_KINDS: &[DataKind] =
@@ -528,6 +458,23 @@ impl Services {
     pub fn open(&mut self, scope: Option<Subject>) {
         self.scope = scope;
         self.table.enter_scope();
+    }
+
+    /// Moves the cursor to the visible service that uses the most CPU, unless the user has moved it
+    /// or some service needs attention.
+    pub(super) fn select_busiest(&mut self, model: &Model) {
+        if self.table.is_pinned() || !model.service_problems.is_empty() {
+            return;
+        }
+        let percent = |id: &&ServiceId| {
+            let total =
+                model.store().usage_of(&Subject::Service((*id).clone()), Metric::Cpu, model.now);
+            total.measurement.current().map(|percent| (percent * 10.0) as u64)
+        };
+        let measured = self.table.visible_rows().iter().filter(|id| percent(id).is_some());
+        if let Some(busiest) = measured.max_by_key(percent).cloned() {
+            self.table.select(busiest);
+        }
     }
 
     pub fn is_scoped(&self) -> bool {
@@ -566,12 +513,9 @@ impl Screen for Services {
         let is_in_scope = |id: &&ServiceId| scope.as_ref().is_none_or(|scope| scope.contains(id));
         let services =
             model.order.services.iter().filter(is_in_scope).filter_map(|id| store.service(id));
-        let is_match = |s: &&Service| {
+        let mut sorted = table.arrange(services, COLUMNS, model, |s| {
             table.filter.passes_object(s.id.as_str(), || search_texts(s, model, &table.filter.text))
-        };
-        let matching: Vec<_> = services.filter(is_match).collect();
-        let key = COLUMNS[table.sort].key;
-        let mut sorted = sort(&matching, table.reverse, |_| false, |s| key(s, model));
+        });
         table.stack_in_title = match &self.scope {
             Some(Subject::Stack(stack)) => Some(stack.as_ref().into()),
             _ => None,
@@ -611,27 +555,24 @@ impl Screen for Services {
                 )
             }
         };
-        let total = table.total;
         let unknown = unavailable_message(cluster, StatePart::Services);
-        let mut heading = title(cluster, &name, table.rows().len(), total, &table.filter);
-        if unknown.is_some() && total == 0 {
-            heading = Line::styled(format!(" {name} ? "), cluster.style(Slot::Title));
-        }
-        let inner = draw_border(cluster, frame, area, heading, cx.focused);
-        if table.rows().is_empty() {
-            let how_to_create = format!(
-                "no services yet; press {} to create one",
-                cluster.key_hint(ActionKind::Create)
-            );
-            let empty_message = match (&unknown, &self.scope) {
-                (Some(unknown), _) => unknown,
-                (None, None) if cluster.is_read_only() => "no services yet",
-                (None, None) => &how_to_create,
-                (None, Some(_)) => "not used by any service",
-            };
-            let hidden = table.hidden_rows("services", SEARCH_FIELDS);
-            return draw_empty(cluster, frame, inner, hidden, empty_message);
-        }
+        let key = cluster.key_hint(ActionKind::Create);
+        let how_to_create = format!("no services yet; press {key} to create one");
+        let empty_message = match (&unknown, &self.scope) {
+            (Some(unknown), _) => unknown,
+            (None, None) if cluster.is_read_only() => "no services yet",
+            (None, None) => &how_to_create,
+            (None, Some(_)) => "not used by any service",
+        };
+        let pane = ListPane {
+            name: &name,
+            is_unknown: unknown.is_some() && table.total == 0,
+            empty_message,
+            search_fields: SEARCH_FIELDS,
+            ..ListPane::default()
+        };
+        let Some(inner) = pane.draw(table, cx, frame, area) else { return };
+
         let store = cluster.model.store();
         let columns = Vec::from_iter(COLUMNS.iter().map(|column| match column.title {
             RATE | FAILED if cluster.model.traffic.is_empty() => column.hidden(),
@@ -676,7 +617,7 @@ impl Screen for Services {
     }
 
     fn collect_polled_services(&self, cx: Cx<'_>, services: &mut Vec<ServiceId>) {
-        if cx.task_parent.is_none() {
+        if cx.parent.is_none() {
             services.extend(self.table.current().cloned());
         }
     }

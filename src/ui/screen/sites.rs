@@ -22,13 +22,14 @@ use crate::{
     pane::{draw_border, draw_notes, draw_rows},
     screen::{
         Count, Cx, FollowUp, Handled, Screen,
-        generic_list::{List, ListKind, column},
+        generic_list::{List, ListKind},
         usage::charts,
     },
     state::{cluster::Cluster, model::Model},
     table::{
         Row, Sorting, Table,
-        columns::{Cell, Column, Key},
+        columns::{Cell, Column, Key, column},
+        health::Health,
         rows::Rows,
     },
     widget::{chart, text},
@@ -119,24 +120,18 @@ fn chart_cell<'a>(row: &'a SiteRow, model: &'a Model) -> Cell<'a> {
 fn part_glyph(part: &TrafficPart) -> Cell<'static> {
     match part.kind {
         PartKind::Path => Cell::text(""),
-        _ if part.figures.is_failing() => Cell::new("✗", Slot::Critical),
-        _ => Cell::new("●", Slot::Ok),
+        _ if part.figures.is_failing() => Health::Down.cell(),
+        _ => Health::Healthy.cell(),
     }
 }
 
-/// Returns a key that sorts the highest value first, and unknown values last.
-fn descending(value: Option<f64>) -> Key<'static> {
-    Key::Number(value.map_or(1, |value| -(value * 1e6) as i64))
-}
-
-#[rustfmt::skip]
 const PART_COLUMNS: &[Column<TrafficPart>] = &[
-    column("", (1, 1), 0, false, |p, _| part_glyph(p), |_, _| Key::Position),
-    column("TASK OR PATH", (16, 60), 0, false, |p, _| Cell::name(&*p.name, Slot::Text), |_, _| Key::Position),
-    column("NODE", (6, 24), 1, false, |p, _| Cell::node(&*p.node, Slot::Dim), |_, _| Key::Position),
-    column("REQ/S", (5, 7), 0, true, |p, _| rate_cell(Some(&p.figures)), |_, _| Key::Position),
-    column("FAILED", (6, 7), 0, true, |p, _| failed_cell(Some(&p.figures)), |_, _| Key::Position),
-    column("P95", (5, 7), 0, true, |p, _| latency_cell(Some(&p.figures), false), |_, _| Key::Position),
+    column("", 1..=1).cells(|p, _| part_glyph(p)),
+    column("TASK OR PATH", 16..=60).cells(|p, _| Cell::name(&*p.name, Slot::Text)),
+    column("NODE", 6..=24).priority(1).cells(|p, _| Cell::node(&*p.node, Slot::Dim)),
+    column("REQ/S", 5..=7).right().cells(|p, _| rate_cell(Some(&p.figures))),
+    column("FAILED", 6..=7).right().cells(|p, _| failed_cell(Some(&p.figures))),
+    column("P95", 5..=7).right().cells(|p, _| latency_cell(Some(&p.figures), false)),
 ];
 
 struct SiteKind;
@@ -155,19 +150,44 @@ impl ListKind for SiteKind {
     const PART: StatePart = StatePart::Services;
     const EMPTY_MESSAGE: &'static str = "no service publishes a port or has a Traefik router";
     const SEARCH_FIELDS: &'static str = "host, path, port, service, proxy, state";
-    #[rustfmt::skip]
     const COLUMNS: &'static [Column<SiteRow>] = &[
-        column("", (1, 1), 0, false, |r, _| Cell::new(r.glyph(), state_slot(r.state())), |_, _| Key::Position),
-        column("SITE", (14, 50), 0, false, |r, _| Cell::site(&r.status.address, Slot::Text), |r, _| Key::text(&*r.status.address)),
-        column("SERVICE", (10, 40), 0, false, |r, _| Cell::name(&*r.status.service_name, Slot::Text), |r, _| Key::text(&*r.status.service_name)),
-        column("REQ/S", (5, 7), 2, true, |r, _| rate_cell(r.figures()), |r, _| descending(r.figures().map(|f| f.per_second))),
-        column("FAILED", (6, 7), 1, true, |r, _| failed_cell(r.figures()), |r, _| descending(r.figures().and_then(|f| f.failed_share))),
-        column("P95", (5, 7), 3, true, |r, _| latency_cell(r.figures(), r.is_slow()), |r, _| descending(r.figures().and_then(|f| Some(f.p95?.as_secs_f64())))),
-        column("LAST 15 MINUTES", (23, 40), 3, false, chart_cell, |_, _| Key::Position),
-        column("STATE", (10, 10), 4, false, |r, _| Cell::new(r.label(), state_slot(r.state())), |r, _| Key::Number(r.state() as i64)),
-        column("TASKS", (5, 9), 5, true, |r, _| Cell::text(r.status.tasks()), |r, _| Key::Number(r.status.running as i64)),
-        column("VIA", (12, 24), 6, false, |r, _| Cell::dim(&*r.status.via), |r, _| Key::text(&*r.status.via)),
-        column("CAUSE", (30, 90), 7, false, |r, _| Cell::dim(r.status.faults.first().map_or("", |f| &f.cause)), |r, _| Key::Number(r.state() as i64)),
+        column("", 1..=1).cells(|r, _| Cell::new(r.glyph(), state_slot(r.state()))),
+        column("SITE", 14..=50).sorted(
+            |r, _| Cell::site(&r.status.address, Slot::Text),
+            |r, _| Key::text(&*r.status.address),
+        ),
+        column("SERVICE", 10..=40).sorted(
+            |r, _| Cell::name(&*r.status.service_name, Slot::Text),
+            |r, _| Key::text(&*r.status.service_name),
+        ),
+        column("REQ/S", 5..=7).priority(2).right().sorted(
+            |r, _| rate_cell(r.figures()),
+            |r, _| Key::largest_first(r.figures().map(|f| f.per_second)),
+        ),
+        column("FAILED", 6..=7).priority(1).right().sorted(
+            |r, _| failed_cell(r.figures()),
+            |r, _| Key::largest_first(r.figures().and_then(|f| f.failed_share)),
+        ),
+        column("P95", 5..=7).priority(3).right().sorted(
+            |r, _| latency_cell(r.figures(), r.is_slow()),
+            |r, _| Key::largest_first(r.figures().and_then(|f| Some(f.p95?.as_secs_f64()))),
+        ),
+        column("LAST 15 MINUTES", 23..=40).priority(3).cells(chart_cell),
+        column("STATE", 10..=10).priority(4).sorted(
+            |r, _| Cell::new(r.label(), state_slot(r.state())),
+            |r, _| Key::Number(r.state() as i64),
+        ),
+        column("TASKS", 5..=9).priority(5).right().sorted(
+            |r, _| Cell::text(r.status.tasks()),
+            |r, _| Key::Number(r.status.running as i64),
+        ),
+        column("VIA", 12..=24)
+            .priority(6)
+            .sorted(|r, _| Cell::dim(&*r.status.via), |r, _| Key::text(&*r.status.via)),
+        column("CAUSE", 30..=90).priority(7).sorted(
+            |r, _| Cell::dim(r.status.faults.first().map_or("", |f| &f.cause)),
+            |r, _| Key::Number(r.state() as i64),
+        ),
     ];
 
     fn rows(cluster: &Cluster) -> Vec<SiteRow> {

@@ -10,14 +10,15 @@ use skep_triage::{Problem, Severity};
 use crate::{
     names::{image::short_version, order::natural_cmp, without_prefix},
     screen::{
-        generic_list::{List, ListKind, column},
+        generic_list::{List, ListKind},
         problems::format,
         usage::columns::{HasUsage, cpu_column, memory_column},
     },
     state::{cluster::Cluster, model::Model},
     table::{
         Row,
-        columns::{Cell, Column, Key},
+        columns::{Cell, Column, Key, column},
+        health::Health,
     },
 };
 
@@ -55,16 +56,14 @@ impl Row for StackRow {
     }
 }
 
-/// Returns a stack's status glyph, color, and sort rank. The worst state has the lowest rank.
-fn health(row: &StackRow) -> (&'static str, Slot, i64) {
+fn health(row: &StackRow) -> Health {
     let progress = &row.progress;
     match row.worst.as_ref().map(|(severity, _)| *severity) {
-        Some(Severity::Critical) => ("✗", Slot::Critical, 0),
-        Some(Severity::Warning) => ("!", Slot::Warn, 1),
-        _ if progress.updating > 0 || progress.converged < progress.services => {
-            ("◐", Slot::Busy, 2)
-        }
-        _ => ("●", Slot::Ok, 3),
+        Some(Severity::Critical) => Health::Down,
+        Some(Severity::Warning) => Health::Degraded,
+        _ if progress.updating > 0 || progress.converged < progress.services => Health::Changing,
+        _ if progress.desired == 0 && row.has_stopped_service => Health::Stopped,
+        _ => Health::Healthy,
     }
 }
 
@@ -74,7 +73,7 @@ fn name(row: &StackRow) -> &str {
 
 /// Returns a ratio cell, which takes the stack's health color if the count falls short.
 fn ratio_cell(row: &StackRow, current: u64, total: u64) -> Cell<'static> {
-    let slot = if current < total { health(row).1 } else { Slot::Text };
+    let slot = if current < total { health(row).slot() } else { Slot::Text };
     Cell::new(format!("{current}/{total}"), slot)
 }
 
@@ -122,37 +121,16 @@ impl ListKind for StackKind {
     const EMPTY_MESSAGE: &'static str = "no stacks yet; deploy one with :stack deploy FILE NAME";
     const SEARCH_FIELDS: &'static str = "name, images, problems, services";
     const COLUMNS: &'static [Column<StackRow>] = &[
-        column(
-            "",
-            (1, 1),
-            0,
-            false,
-            |r, _| Cell::new(health(r).0, health(r).1),
-            |r, _| Key::Number(health(r).2),
+        column("", 1..=1).sorted(
+            |r, _| health(r).cell(),
+            |r, _| Key::Number(health(r).min(Health::Healthy) as i64),
         ),
-        column(
-            "STACK",
-            (10, 32),
-            0,
-            false,
-            |r, _| {
-                Cell::name(name(r), if health(r).1 == Slot::Dim { Slot::Text } else { health(r).1 })
-            },
-            |_, _| Key::Position,
-        ),
-        column(
-            "SERVICES",
-            (8, 9),
-            0,
-            true,
+        column("STACK", 10..=32).cells(|r, _| Cell::name(name(r), Slot::Text)),
+        column("SERVICES", 8..=9).right().sorted(
             |r, _| ratio_cell(r, r.healthy_services as u64, r.progress.services as u64),
-            |r, _| Key::Number(-(r.progress.services as i64)),
+            |r, _| Key::Largest(r.progress.services as i64),
         ),
-        column(
-            "TASKS",
-            (5, 9),
-            0,
-            true,
+        column("TASKS", 5..=9).right().sorted(
             |r, _| match &r.progress {
                 tasks if tasks.desired == 0 && r.has_stopped_service => Cell::dim("stopped"),
                 // The stack has only completed jobs.
@@ -161,23 +139,15 @@ impl ListKind for StackKind {
                 }
                 tasks => ratio_cell(r, tasks.running, tasks.desired),
             },
-            |r, _| Key::Number(-(r.progress.desired as i64)),
+            |r, _| Key::Largest(r.progress.desired as i64),
         ),
         cpu_column(),
         memory_column(),
-        column(
-            "CHANGED",
-            (4, 7),
-            1,
-            true,
-            |r, m| Cell::dim(m.age(r.changed)),
-            |r, _| Key::newest_first(r.changed),
-        ),
-        column(
-            "DRIFT",
-            (5, 40),
-            1,
-            false,
+        column("CHANGED", 4..=7)
+            .priority(1)
+            .right()
+            .sorted(|r, m| Cell::dim(m.age(r.changed)), |r, _| Key::newest_first(r.changed)),
+        column("DRIFT", 5..=40).priority(1).sorted(
             |r, m| match &r.drift {
                 None if !r.name.is_empty() && !m.store().is_drift_loaded() => Cell::dim("…"),
                 Some((drifted, total, summary)) => {
@@ -190,13 +160,9 @@ impl ListKind for StackKind {
                 }
                 None => Cell::dim(""),
             },
-            |r, _| Key::Number(-(r.drift.as_ref().map_or(0, |(drifted, ..)| *drifted) as i64)),
+            |r, _| Key::Largest(r.drift.as_ref().map_or(0, |(drifted, ..)| *drifted) as i64),
         ),
-        column(
-            "TOP PROBLEM",
-            (28, 80),
-            0,
-            false,
+        column("TOP PROBLEM", 28..=80).sorted(
             |r, _| match &r.worst {
                 Some((severity, summary)) => Cell::new(&**summary, format::slot(*severity)),
                 None if r.progress.updating > 0 => {
@@ -204,16 +170,11 @@ impl ListKind for StackKind {
                 }
                 None => Cell::dim(""),
             },
-            |r, _| Key::Number(health(r).2),
+            |r, _| Key::Number(health(r).min(Health::Healthy) as i64),
         ),
-        column(
-            "IMAGES",
-            (11, 60),
-            4,
-            false,
-            |r, _| Cell::dim(&*r.images),
-            |r, _| Key::text(&*r.images),
-        ),
+        column("IMAGES", 11..=60)
+            .priority(4)
+            .sorted(|r, _| Cell::dim(&*r.images), |r, _| Key::text(&*r.images)),
     ];
 
     fn rows(cluster: &Cluster) -> Vec<StackRow> {

@@ -12,7 +12,7 @@ use skep_base::{
     text::{format_bytes, name_list},
 };
 use skep_cluster::{
-    DataKind, StatePart, Store, Subject, Volume, hosts::StoredVolume, volumes::StaleCopy,
+    DataKind, NodeId, StatePart, Store, Subject, Volume, hosts::StoredVolume, volumes::StaleCopy,
 };
 use skep_config::Slot;
 
@@ -20,13 +20,13 @@ use crate::{
     actions::{ActionKind, KeyContext},
     names::order::natural_cmp,
     screen::{
-        generic_list::{List, ListKind, column},
+        generic_list::{List, ListKind},
         nodes::access_notice,
     },
-    state::{cluster::Cluster, model::Model},
+    state::{cluster::Cluster, disk_contents::DiskContents, model::Model},
     table::{
         Row,
-        columns::{Cell, Column, Key},
+        columns::{Cell, Column, Key, column},
     },
     widget::text,
 };
@@ -139,51 +139,21 @@ impl ListKind for VolumeKind {
     const EMPTY_MESSAGE: &'static str = "no service mounts a named volume";
     const SEARCH_FIELDS: &'static str = "name, driver, services, nodes";
     const COLUMNS: &'static [Column<VolumeRow>] = &[
-        column(
-            "NAME",
-            (20, 48),
-            0,
-            false,
-            |r, _| Cell::name(&*r.volume.name, Slot::Text),
-            |_, _| Key::Position,
-        ),
-        column(
-            "DRIVER",
-            (6, 16),
-            4,
-            false,
-            |r, _| Cell::dim(&*r.volume.driver),
-            |r, _| Key::text(&*r.volume.driver),
-        ),
-        column(
-            "SERVICES",
-            (16, 40),
-            0,
-            false,
+        column("NAME", 20..=48).cells(|r, _| Cell::name(&*r.volume.name, Slot::Text)),
+        column("DRIVER", 6..=16)
+            .priority(4)
+            .sorted(|r, _| Cell::dim(&*r.volume.driver), |r, _| Key::text(&*r.volume.driver)),
+        column("SERVICES", 16..=40).sorted(
             |r, m| name_list_cell(r.services.join(" "), m),
-            |r, _| Key::Number(-(r.services.len() as i64)),
+            |r, _| Key::Largest(r.services.len() as i64),
         ),
-        column(
-            "DATA ON",
-            (16, 60),
-            0,
-            false,
-            |r, m| r.nodes_cell(m),
-            |r, _| Key::Number(-(r.nodes.len() as i64)),
-        ),
-        column(
-            "SIZE",
-            (4, 12),
-            1,
-            true,
+        column("DATA ON", 16..=60)
+            .sorted(|r, m| r.nodes_cell(m), |r, _| Key::Largest(r.nodes.len() as i64)),
+        column("SIZE", 4..=12).priority(1).right().sorted(
             |r, _| r.size_cell(),
-            |r, _| Key::Number(r.size().map_or(1, |size| (size as i64).saturating_neg())),
+            |r, _| Key::largest_first(r.size().map(|size| size as f64)),
         ),
-        column(
-            "DATA",
-            (21, 22),
-            5,
-            false,
+        column("DATA", 21..=22).priority(5).sorted(
             |r, _| Cell::dim(storage_label(&r.volume)),
             |r, _| Key::text(storage_label(&r.volume)),
         ),
@@ -225,6 +195,24 @@ impl ListKind for VolumeKind {
             row.nodes.shared_sort();
         }
         rows.shared_sort_by(|a, b| natural_cmp(&a.volume.name, &b.volume.name));
+        rows
+    }
+
+    fn rows_on(node: &NodeId, cluster: &Cluster) -> Vec<VolumeRow> {
+        let model = &cluster.model;
+        let copies = model.storage.volumes.on(node).unwrap_or_default();
+        let sizes: HashMap<&str, Option<u64>> =
+            copies.iter().map(|copy| (&*copy.name, copy.size)).collect();
+        let measured = DiskContents::of(node, model).map(|contents| &contents.usage.volume_sizes);
+
+        let mut rows = Self::rows(cluster);
+        rows.retain(|row| sizes.contains_key(&*row.volume.name));
+        for row in &mut rows {
+            let name = &*row.volume.name;
+            let size = measured.and_then(|sizes| sizes.get(name).copied()).or(sizes[name]);
+            row.sizes = Vec::from_iter(size);
+            row.nodes = vec![model.store().hostname(node).to_owned()];
+        }
         rows
     }
 

@@ -1,15 +1,10 @@
 //! What fills one node's disk, by kind, and how much of each kind can be freed.
 
-use std::{cmp::Reverse, collections::HashSet, sync::Arc};
-
-use skep_action::plan::cleanup::{Candidate, StoredObject};
-use skep_base::{
-    sort::SharedSort,
-    text::{format_bytes, pluralize},
-};
+use skep_action::plan::cleanup::Candidate;
+use skep_base::text::{format_bytes, pluralize};
 use skep_cluster::{
-    ContainerId, NodeId,
-    hosts::{ContainerManager, Disk, DiskUsage, LogOwner, sum_bytes},
+    NodeId,
+    hosts::{Disk, DiskUsage, sum_bytes},
 };
 use skep_config::Slot;
 
@@ -51,25 +46,6 @@ impl DiskKind {
     }
 }
 
-/// The object behind an item, if a key can act on it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum ItemObject {
-    Volume(Arc<str>),
-    Container(ContainerId),
-    /// The log of the service with this name, which is not rotated.
-    UnrotatedLog(Arc<str>),
-}
-
-/// One object that takes up space. Its name is untrusted.
-pub(crate) struct DiskItem {
-    pub name: String,
-    pub size: Option<u64>,
-    pub status: &'static str,
-    /// True if a prune removes the item, or offers to.
-    pub is_freeable: bool,
-    pub object: Option<ItemObject>,
-}
-
 /// A node's finished measurement.
 pub(crate) struct DiskContents<'m> {
     node: &'m NodeId,
@@ -106,27 +82,36 @@ impl<'m> DiskContents<'m> {
         Some(self.usage.unexplained(disk_of(self.node, self.model)?))
     }
 
-    /// Returns the bytes of `kind` that can be freed, and a remark on them.
-    pub fn freeable(&self, kind: DiskKind) -> (Option<u64>, String) {
-        let mut items = self.items(kind);
-        items.retain(|item| item.is_freeable);
-        let count = items.len();
-        let remark = match kind {
-            DiskKind::Logs => return (None, self.describe_logs()),
-            _ if count == 0 => return (None, String::new()),
-            DiskKind::Images => format!("{count} that nothing needs"),
-            DiskKind::Volumes => format!("{count} unused"),
-            DiskKind::BuildCache => pluralize(count, "idle record", "idle records"),
-            DiskKind::Containers => format!("{count} stopped outside Swarm"),
-        };
-        (Some(sum_bytes(items.iter().filter_map(|item| item.size))), remark)
+    /// Returns the sizes of the writable layer and of the log of the container `id`.
+    pub fn sizes_of(&self, id: &str) -> (Option<u64>, Option<u64>) {
+        let log_size = id.get(..12).and_then(|short| self.usage.log_sizes.get(short)).copied();
+        let log_size = self.usage.logs.is_ok().then(|| log_size.unwrap_or(0));
+        (self.usage.container_sizes.get(id).copied(), log_size)
     }
 
-    fn describe_logs(&self) -> String {
+    /// Returns the bytes of `kind` that can be freed, and a remark on them.
+    pub fn freeable(&self, kind: DiskKind) -> (Option<u64>, String) {
+        let sizes = self.freeable_sizes(kind);
+        let bytes = Some(sum_bytes(sizes.iter().copied()));
+        let count = sizes.len();
+        match kind {
+            DiskKind::Logs => (bytes.filter(|bytes| *bytes > 0), self.describe_logs(count)),
+            _ if count == 0 => (None, String::new()),
+            DiskKind::Images => (bytes, format!("{count} that nothing needs")),
+            DiskKind::Volumes => (bytes, format!("{count} unused")),
+            DiskKind::BuildCache => (bytes, pluralize(count, "idle record", "idle records")),
+            DiskKind::Containers => (bytes, format!("{count} stopped outside Swarm")),
+        }
+    }
+
+    fn describe_logs(&self, stopped: usize) -> String {
         if let Err(reason) = &self.usage.logs {
             return reason.clone();
         }
-        let Some(log) = self.usage.unrotated_logs().next() else { return String::new() };
+        let Some(log) = self.usage.unrotated_logs().next() else {
+            let containers = pluralize(stopped, "stopped container", "stopped containers");
+            return if stopped == 0 { String::new() } else { format!("of {containers}") };
+        };
         format!(
             "never rotated: {} of {}",
             format_bytes(log.size),
@@ -134,112 +119,47 @@ impl<'m> DiskContents<'m> {
         )
     }
 
-    /// Returns the items of `kind`, the largest first.
-    pub fn items(&self, kind: DiskKind) -> Vec<DiskItem> {
-        let mut items = match kind {
-            DiskKind::Images => self.images(),
-            DiskKind::Volumes => self.volumes(),
-            DiskKind::Logs => self.logs(),
-            DiskKind::BuildCache => self.build_cache(),
-            DiskKind::Containers => self.containers(),
-        };
-        items.shared_sort_by_key(|item| Reverse(item.size));
-        items
-    }
-
-    fn images(&self) -> Vec<DiskItem> {
+    /// Returns the size of each object of `kind` that a clean-up removes, or offers to.
+    fn freeable_sizes(&self, kind: DiskKind) -> Vec<u64> {
         let storage = &self.model.storage;
-        let mut items = Vec::new();
-        for image in storage.images.on(self.node).unwrap_or_default() {
-            let verdict = storage.overview.verdict(self.node, &image.id);
-            items.push(DiskItem {
-                name: image.label(),
-                size: Some(image.unique_size()),
-                status: verdict.map_or("", |keep| keep.map_or("unused", |reason| reason.label())),
-                is_freeable: verdict == Some(None),
-                object: None,
-            });
-        }
-        items
-    }
-
-    fn volumes(&self) -> Vec<DiskItem> {
-        let storage = &self.model.storage;
-        let store = self.model.store();
-        let nodes = std::slice::from_ref(self.node);
-        let candidates =
-            Candidate::list(nodes, &storage.volumes.by_node, &storage.containers, store);
-        let unused: HashSet<&str> = HashSet::from_iter(candidates.iter().filter_map(|candidate| {
-            match &candidate.removal.object {
-                StoredObject::Volume(volume) => Some(&*volume.name),
-                _ => None,
-            }
-        }));
-
-        let mut items = Vec::new();
-        for volume in storage.volumes.on(self.node).unwrap_or_default() {
-            let is_freeable = unused.contains(&*volume.name);
-            let status = if is_freeable {
-                "unused"
-            } else if !store.services_with_volume(&volume.name).is_empty() {
-                "mounted by a service"
-            } else {
-                "in use"
-            };
-            items.push(DiskItem {
-                name: volume.name.to_string(),
-                size: self.usage.volume_sizes.get(&*volume.name).copied(),
-                status,
-                is_freeable,
-                object: Some(ItemObject::Volume(volume.name.clone())),
-            });
-        }
-        items
-    }
-
-    fn logs(&self) -> Vec<DiskItem> {
-        let mut items = Vec::new();
-        for log in self.usage.logs.iter().flatten() {
-            let (status, object) = match (&log.owner, log.needs_rotation) {
-                (LogOwner::Service(name), true) => {
-                    ("never rotated", Some(ItemObject::UnrotatedLog(name.clone())))
-                }
-                (LogOwner::Container(_), true) => ("never rotated, outside Swarm", None),
-                (_, false) => ("", None),
-            };
-            let name = log.owner.name().to_owned();
-            items.push(DiskItem { name, size: Some(log.size), status, is_freeable: false, object });
-        }
-        items
-    }
-
-    fn build_cache(&self) -> Vec<DiskItem> {
-        let records = self.usage.build_cache.iter().flatten().filter(|record| record.size > 0);
-        let items = records.map(|record| DiskItem {
-            name: format!("last used {} ago", self.model.age(record.last_used)),
-            size: Some(record.size),
-            status: if record.is_in_use { "in use" } else { "idle" },
-            is_freeable: !record.is_in_use,
-            object: None,
-        });
-        items.collect()
-    }
-
-    fn containers(&self) -> Vec<DiskItem> {
-        let listing = self.model.storage.containers.get(self.node);
+        let listing = storage.containers.get(self.node);
         let containers = listing.and_then(|listing| listing.as_deref().ok()).unwrap_or_default();
-        let items = containers.iter().map(|container| DiskItem {
-            name: container.name.to_string(),
-            size: self.usage.container_sizes.get(&*container.id).copied().or(container.size),
-            status: match (container.manager, container.is_stopped) {
-                (ContainerManager::Swarm, _) => "task",
-                (ContainerManager::Skep, _) => "helper of skep",
-                (ContainerManager::User, true) => "stopped",
-                (ContainerManager::User, false) => "running",
-            },
-            is_freeable: container.is_removable(),
-            object: Some(ItemObject::Container(ContainerId::from(&*container.id))),
-        });
-        items.collect()
+        match kind {
+            DiskKind::Images => {
+                let images = storage.images.on(self.node).unwrap_or_default().iter();
+                let unused = images
+                    .filter(|image| storage.overview.verdict(self.node, &image.id) == Some(None));
+                unused.map(|image| image.unique_size()).collect()
+            }
+            DiskKind::Volumes => {
+                let volumes = storage.volumes.on(self.node).unwrap_or_default().iter();
+                let unused = volumes.filter(|volume| {
+                    Candidate::of_volume(self.node, volume, containers, self.model.store()).is_ok()
+                });
+                unused
+                    .map(|volume| self.usage.volume_sizes.get(&*volume.name).copied().unwrap_or(0))
+                    .collect()
+            }
+            DiskKind::Logs => {
+                let stopped = containers.iter().filter(|container| container.is_stopped);
+                stopped
+                    .filter_map(|container| self.sizes_of(&container.id).1)
+                    .filter(|size| *size > 0)
+                    .collect()
+            }
+            DiskKind::BuildCache => {
+                let records = self.usage.build_cache.iter().flatten();
+                records
+                    .filter(|record| record.size > 0 && !record.is_in_use)
+                    .map(|record| record.size)
+                    .collect()
+            }
+            DiskKind::Containers => {
+                let stopped = containers.iter().filter(|container| container.is_removable());
+                stopped
+                    .map(|container| self.sizes_of(&container.id).0.or(container.size).unwrap_or(0))
+                    .collect()
+            }
+        }
     }
 }

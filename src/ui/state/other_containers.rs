@@ -1,12 +1,9 @@
-//! The usage of one node's running containers that belong to no task.
+//! The usage of what runs on one node apart from its tasks.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use skep_cluster::{
-    NodeId, Timestamp,
-    usage::{SAMPLE_STALE_AFTER, Sample},
-};
-use skep_session::Session;
+use skep_cluster::{NodeId, Timestamp, usage::SAMPLE_STALE_AFTER};
+use skep_session::{OtherUsage, Session};
 
 use crate::state::cluster::Cluster;
 
@@ -17,14 +14,14 @@ const INTERVAL: Duration = Duration::from_secs(4);
 pub(crate) struct OtherContainers {
     /// The node of the last response, and the time of that response.
     source: Option<(NodeId, Timestamp)>,
-    samples: Option<Vec<(Arc<str>, Sample)>>,
+    samples: Option<OtherUsage>,
     is_pending: bool,
 }
 
 impl OtherContainers {
-    /// Returns the name and the usage of each container, if they are known and current.
-    pub fn on(&self, node: &NodeId, now: Timestamp) -> Option<&[(Arc<str>, Sample)]> {
-        if self.age(node, now)? < SAMPLE_STALE_AFTER { self.samples.as_deref() } else { None }
+    /// Returns the usage if it is known and current.
+    pub fn on(&self, node: &NodeId, now: Timestamp) -> Option<&OtherUsage> {
+        if self.age(node, now)? < SAMPLE_STALE_AFTER { self.samples.as_ref() } else { None }
     }
 
     fn age(&self, node: &NodeId, now: Timestamp) -> Option<Duration> {

@@ -1,6 +1,6 @@
 //! The definitions of a table's columns and cells.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, ops::RangeInclusive};
 
 use skep_cluster::Timestamp;
 use skep_config::Slot;
@@ -22,6 +22,8 @@ pub struct Cell<'a> {
     pub is_routine: bool,
     /// A bit for each of the first columns of the text that is drawn in the error color.
     pub alarms: u32,
+    /// Whether the text is a meter, whose bar is left out unless the table has room for all bars.
+    pub is_meter: bool,
     /// The color of the meter or the sparkline in the text.
     pub graph_color: Option<Slot>,
     /// For a status glyph, the reason for the row's trouble. It covers the row's last columns.
@@ -38,16 +40,17 @@ impl<'a> Cell<'a> {
             alarms: 0,
             name: None,
             is_routine: false,
+            is_meter: false,
             graph_color: None,
             reason: None,
             shorten: None,
         }
     }
 
-    /// Creates a cell with a meter. A narrow column shows a shorter bar, or only the percentage.
+    /// Creates a cell with a meter. A narrow column shows only the percentage.
     pub fn meter(share: f64) -> Self {
         let cell = Self::new(meter::text(share, METER_WIDTH), meter::percent_color(share));
-        Self { graph_color: Some(meter::level_color(share)), ..cell }
+        Self { is_meter: true, graph_color: Some(meter::level_color(share)), ..cell }
             .with_short_form(move |width| meter::text(share, width))
     }
 
@@ -106,6 +109,8 @@ impl<'a> Cell<'a> {
 pub enum Key<'a> {
     /// Sorts numerically.
     Number(i64),
+    /// Sorts numerically, with the largest value first.
+    Largest(i64),
     /// Sorts in natural order, so that `node2` comes before `node10`.
     Text(Cow<'a, str>),
     /// Keeps the existing order, which is by name.
@@ -116,6 +121,11 @@ impl<'a> Key<'a> {
     /// Creates a text key.
     pub fn text(text: impl Into<Cow<'a, str>>) -> Self {
         Self::Text(text.into())
+    }
+
+    /// Creates a key that sorts the highest figure first. Rows without a figure sort last.
+    pub fn largest_first(figure: Option<f64>) -> Self {
+        Self::Largest(figure.map_or(-1, |figure| (figure * 1e4) as i64))
     }
 
     /// Creates a key that sorts the newest time first. Rows without a time sort last.
@@ -142,6 +152,46 @@ pub struct Column<R> {
     pub cell: for<'a> fn(&'a R, &'a Model) -> Cell<'a>,
     /// Returns this column's sort key for a row.
     pub key: for<'a> fn(&'a R, &'a Model) -> Key<'a>,
+}
+
+/// The title and the layout of a column, which becomes a [`Column`] once it has its cells.
+pub(crate) struct Heading {
+    title: &'static str,
+    widths: RangeInclusive<usize>,
+    drop_priority: u8,
+    align_right: bool,
+}
+
+/// Starts a column that is aligned left and never dropped. `widths` are its `min` and its `max`.
+pub(crate) const fn column(title: &'static str, widths: RangeInclusive<usize>) -> Heading {
+    Heading { title, widths, drop_priority: 0, align_right: false }
+}
+
+impl Heading {
+    /// Sets the column's `drop_priority`.
+    pub const fn priority(self, drop_priority: u8) -> Self {
+        Self { drop_priority, ..self }
+    }
+
+    pub const fn right(self) -> Self {
+        Self { align_right: true, ..self }
+    }
+
+    /// Returns the column with these cells, which can be sorted by `key`.
+    pub const fn sorted<R>(
+        self,
+        cell: for<'a> fn(&'a R, &'a Model) -> Cell<'a>,
+        key: for<'a> fn(&'a R, &'a Model) -> Key<'a>,
+    ) -> Column<R> {
+        let Self { title, widths, drop_priority, align_right } = self;
+        let (min, max) = (*widths.start(), *widths.end());
+        Column { title, min, max, drop_priority, align_right, cell, key }
+    }
+
+    /// Returns the column with these cells, which leaves the rows in their order.
+    pub const fn cells<R>(self, cell: for<'a> fn(&'a R, &'a Model) -> Cell<'a>) -> Column<R> {
+        self.sorted(cell, |_, _| Key::Position)
+    }
 }
 
 impl<R> Column<R> {

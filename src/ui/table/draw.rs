@@ -19,7 +19,7 @@ use crate::{
     state::{column_layout::ChosenColumn, model::Model},
     table::{
         Row, Table,
-        columns::{Cell, Column},
+        columns::{Cell, Column, Key},
         lines::TableLine,
         pins::Status,
         widths::{self, CellWidths, Content, Demand, LONG_TEXT_WIDTH, Placement},
@@ -105,6 +105,10 @@ impl<T: Row> Table<T> {
                 }
             }
         };
+        let is_largest_first = self.sort_label().is_none()
+            && (self.rows.first().and_then(object)).is_some_and(|first| {
+                matches!((columns[self.sort].key)(first, model), Key::Largest(_))
+            });
         let grid = Grid {
             columns: shapes.collect(),
             are_columns_chosen: self.layout.is_some(),
@@ -118,7 +122,7 @@ impl<T: Row> Table<T> {
             visible,
             row_height,
             cursor: style.is_focused.then_some(self.index),
-            sort: sorted.map(|position| (position, self.reverse)),
+            sort: sorted.map(|position| (position, self.reverse != is_largest_first)),
             measurements: &self.measurements,
             names: &model.names,
             style,
@@ -194,7 +198,7 @@ struct Grid<'t, 'a> {
     window: Range<usize>,
     row_height: u16,
     cursor: Option<usize>,
-    /// The sort column and whether the order is reversed.
+    /// The sort column and whether its values descend.
     sort: Option<(usize, bool)>,
     measurements: &'t Measurements,
     names: &'t Names,
@@ -282,7 +286,13 @@ impl<'a> Grid<'_, 'a> {
     fn widths_of(&self, cell: &Cell<'_>) -> CellWidths {
         let whole = text::width(&cell.text);
         let min = cell.name.map_or(whole, |kind| self.names.min_width(kind, &cell.text));
-        CellWidths { whole, min, name: cell.name, is_blank: cell.is_blank() }
+        CellWidths {
+            whole,
+            min,
+            name: cell.name,
+            is_blank: cell.is_blank(),
+            is_meter: cell.is_meter,
+        }
     }
 
     /// Returns the space that a column asks for, or `None` if it has nothing to show.
@@ -318,7 +328,10 @@ impl<'a> Grid<'_, 'a> {
     fn title(&self, column: usize, has_only_tags: bool) -> String {
         let arrow = match self.sort {
             Some((sorted, true)) if sorted == column => "▾",
-            Some((sorted, false)) if sorted == column => "▴",
+            // The status column's own order is the default, which needs no mark.
+            Some((sorted, false)) if sorted == column && !self.columns[column].title.is_empty() => {
+                "▴"
+            }
             _ => "",
         };
         let title = if has_only_tags { "TAG" } else { self.columns[column].title };
@@ -423,7 +436,7 @@ impl<'a> Grid<'_, 'a> {
         let reasons = glyphs.iter().filter_map(|glyph| glyph.reason.as_ref());
         let Some(widest) = reasons.map(|reason| text::width(&reason.text)).max() else { return };
 
-        let total = usize::from(body.width);
+        let total = usize::from(body.width).saturating_sub(widths::MARGIN);
         let offset = self.reason_offset(cells, placements, total, widest).min(total);
         let placement = Placement { offset, width: total - offset, has_only_tags: false };
         for ((_, line), glyph) in self.row_areas(body).zip(glyphs) {

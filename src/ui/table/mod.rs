@@ -2,6 +2,7 @@
 
 pub mod columns;
 pub(crate) mod draw;
+pub(crate) mod health;
 pub(crate) mod hidden;
 mod lines;
 pub(crate) mod order;
@@ -20,8 +21,17 @@ use skep_base::text::filter::Filter;
 use skep_cluster::{NodeId, ServiceId, Store, Timestamp};
 
 use crate::{
-    state::column_layout::{ChosenColumn, ColumnLayout, label_value},
-    table::{columns::Key, draw::Measurements, lines::TableLine, pins::Pins},
+    state::{
+        column_layout::{ChosenColumn, ColumnLayout, label_value},
+        model::Model,
+    },
+    table::{
+        columns::{Column, Key},
+        draw::Measurements,
+        health::Health,
+        lines::TableLine,
+        pins::Pins,
+    },
 };
 
 /// A table row with a stable identity.
@@ -41,6 +51,22 @@ pub trait Row: Clone {
     /// Returns true if the row must stay directly below the row before it.
     fn is_nested(&self) -> bool {
         false
+    }
+}
+
+/// A row of a popup, which is the index of an item that the popup owns.
+impl Row for usize {
+    type Id = Self;
+    fn id(&self) -> Self {
+        *self
+    }
+}
+
+impl Table<usize> {
+    /// Creates a table of the items with these indexes.
+    pub fn of_indexes(indexes: impl IntoIterator<Item = usize>) -> Self {
+        let rows = Vec::from_iter(indexes);
+        Self { total: rows.len(), rows, ..Self::default() }
     }
 }
 
@@ -80,6 +106,18 @@ pub enum Sorting {
     Fixed(&'static str),
 }
 
+/// The filter that finds the rows in trouble, whatever their state is called.
+pub const TROUBLE_FILTER: &str = "failing";
+
+/// The columns and the order that a table returns to.
+#[derive(Debug)]
+struct SavedOrder {
+    layout: Option<ColumnLayout>,
+    sort: usize,
+    label_sort: Option<usize>,
+    reverse: bool,
+}
+
 /// The rows of a table with its cursor, marks, sort order, and filter.
 #[derive(Debug)]
 pub struct Table<R: Row> {
@@ -110,6 +148,8 @@ pub struct Table<R: Row> {
     label_sort: Option<usize>,
     /// Whether the sort order is reversed.
     pub reverse: bool,
+    /// The user's own order, while the table is ranked by usage or size.
+    saved_order: Option<SavedOrder>,
     pub filter: Filter,
     /// The rows that the user has marked for an action.
     pub marked: HashSet<R::Id>,
@@ -164,6 +204,7 @@ impl<R: Row> Default for Table<R> {
             layout: None,
             label_sort: None,
             reverse: false,
+            saved_order: None,
             filter: Filter::default(),
             marked: HashSet::new(),
             total: 0,
@@ -203,6 +244,11 @@ impl<R: Row> Table<R> {
         self.rows.get(self.index)
     }
 
+    /// Returns true if the cursor stays on its object, instead of on the top row.
+    pub fn is_pinned(&self) -> bool {
+        self.is_pinned
+    }
+
     /// Returns the index of the row under the cursor.
     pub fn index(&self) -> usize {
         self.index
@@ -238,6 +284,13 @@ impl<R: Row> Table<R> {
         self.built_version = None;
     }
 
+    /// Removes the rows until the next rebuild, which returns the cursor to its object.
+    pub fn clear(&mut self) {
+        self.rows.clear();
+        self.total = 0;
+        self.invalidate();
+    }
+
     /// Replaces the rows. The cursor stays on the same object, or at the same index if the object
     /// is gone.
     pub fn set_rows(&mut self, rows: Vec<R>, total: usize, version: u64, now: Timestamp) {
@@ -260,6 +313,31 @@ impl<R: Row> Table<R> {
         }
         self.index = self.index.min(self.rows.len().saturating_sub(1));
         self.selected = self.current().map(Row::id);
+    }
+
+    /// Returns the `objects` that the filter selects, in the order of the sort column. `passes`
+    /// applies the filter to the texts of an object.
+    pub fn arrange<'o, O>(
+        &self,
+        objects: impl Iterator<Item = &'o O>,
+        columns: &[Column<O>],
+        model: &'o Model,
+        passes: impl Fn(&'o O) -> bool,
+    ) -> Vec<&'o O> {
+        let status = columns.first().filter(|column| column.title.is_empty());
+        let asks_for_trouble = self.filter.plain_text() == Some(TROUBLE_FILTER);
+        let is_listed = |object: &&'o O| {
+            let is_failing = |status: &Column<O>| {
+                Health::of_color((status.cell)(object, model).slot).is_failing()
+            };
+            if asks_for_trouble && status.is_some_and(is_failing) {
+                return !self.filter.is_inverted();
+            }
+            self.filter.is_empty() || passes(object)
+        };
+        let listed = Vec::from_iter(objects.filter(is_listed));
+        let key = columns[self.sort].key;
+        order::sort(&listed, self.reverse, |_| false, |object| key(object, model))
     }
 
     /// Replaces the filter.

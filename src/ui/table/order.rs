@@ -25,6 +25,7 @@ pub fn sort<'a, R: Clone>(
                 Key::Position => index as u64,
                 // Flip the sign bit so that negative numbers sort first.
                 Key::Number(n) => (n as u64) ^ (1 << 63),
+                Key::Largest(n) => !((n as u64) ^ (1 << 63)),
                 Key::Text(text) => interner.intern(text),
             };
         }

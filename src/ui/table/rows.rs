@@ -3,7 +3,7 @@
 use crate::{
     actions::{ActionKind, SortKey},
     state::column_layout::{ColumnChoices, ColumnLayout},
-    table::{Row, Sorting, Table},
+    table::{Row, SavedOrder, Sorting, Table},
 };
 
 /// A view that responds to the navigation keys.
@@ -64,6 +64,12 @@ pub(crate) trait Rows: Navigable {
     fn sort_by(&mut self, _key: SortKey) -> Option<String> {
         None
     }
+
+    /// Sorts by the column `title` until [`Self::restore_order`], with the columns of `layout` if
+    /// there is one.
+    fn rank_by(&mut self, _title: &str, _layout: Option<ColumnLayout>) {}
+
+    fn restore_order(&mut self) {}
 
     /// Returns true if the user can sort the list by column.
     fn can_be_sorted(&self) -> bool;
@@ -145,6 +151,30 @@ impl<R: Row> Rows for Table<R> {
         self.label_sort = None;
         self.reverse = is_sorted && !self.reverse;
         Some(self.apply_sort(&self.column_choices()?.titles))
+    }
+
+    fn rank_by(&mut self, title: &str, layout: Option<ColumnLayout>) {
+        self.restore_order();
+        self.saved_order = Some(SavedOrder {
+            layout: self.layout.clone(),
+            sort: self.sort,
+            label_sort: self.label_sort.take(),
+            reverse: std::mem::take(&mut self.reverse),
+        });
+        layout.into_iter().for_each(|layout| self.set_layout(layout));
+        let titles = self.column_choices().map(|choices| choices.titles).unwrap_or_default();
+        self.sort = titles.iter().position(|other| *other == title).unwrap_or(self.sort);
+        self.reset();
+    }
+
+    fn restore_order(&mut self) {
+        let Some(saved) = self.saved_order.take() else { return };
+        self.layout = saved.layout;
+        self.sort = saved.sort;
+        self.label_sort = saved.label_sort;
+        self.reverse = saved.reverse;
+        self.measurements = Default::default();
+        self.invalidate();
     }
 
     fn can_be_sorted(&self) -> bool {

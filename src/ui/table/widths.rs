@@ -8,6 +8,8 @@ use crate::names::NameKind;
 
 const WIDE_GAP: usize = 2;
 const NARROW_GAP: usize = 1;
+/// The space between the last column and the border.
+pub(super) const MARGIN: usize = 1;
 /// Columns with at least this maximum width hold long text, which may be cut.
 pub(super) const LONG_TEXT_WIDTH: usize = 24;
 /// Columns with at least this maximum width hold a message, such as an error.
@@ -29,6 +31,7 @@ pub(super) struct CellWidths {
     pub min: usize,
     pub name: Option<NameKind>,
     pub is_blank: bool,
+    pub is_meter: bool,
 }
 
 /// The widths of the cells in a column.
@@ -41,6 +44,7 @@ pub(super) struct Content {
     typical: usize,
     /// The width that identifies most names.
     typical_min: usize,
+    has_meter: bool,
     pub is_blank: bool,
 }
 
@@ -77,6 +81,7 @@ impl Content {
         self.name = self.name.or(cell.name);
         self.widest = self.widest.max(cell.whole);
         self.widest_min = self.widest_min.max(cell.min);
+        self.has_meter |= cell.is_meter;
         self.is_blank &= cell.is_blank;
     }
 }
@@ -95,6 +100,8 @@ enum Role {
     Name,
     Image,
     Text,
+    /// Either all meters of a table have their bars, or none has.
+    Meter,
 }
 
 /// The space that a column asks for.
@@ -121,6 +128,7 @@ impl Demand {
         let (role, needed, preferred) = match content.name {
             Some(NameKind::Image) => (Role::Image, typical_min, typical),
             Some(_) => (Role::Name, typical_min, typical),
+            None if content.has_meter => (Role::Meter, min.max(title), full),
             // The length of the current messages doesn't decide which other columns are shown.
             None if max >= MESSAGE_WIDTH && !content.is_blank => (Role::Text, min, 2 * min),
             None if max >= LONG_TEXT_WIDTH => {
@@ -129,7 +137,7 @@ impl Demand {
             }
             None => (Role::Fixed, full.clamp(min, max), full.clamp(min, max)),
         };
-        let full = full.max(preferred);
+        let full = full.max(preferred).max(needed);
         Self { role, drop_priority, needed, preferred, full, widest_tag: content.widest_min }
     }
 
@@ -173,7 +181,7 @@ impl Arrangement {
     fn fits(&self, gap: usize, width_of: fn(&Demand) -> usize) -> bool {
         let shown = self.shown();
         let widths = shown.iter().map(|(_, demand)| demand.width_with_gap(width_of(demand), gap));
-        widths.sum::<usize>() <= self.available + NARROW_GAP
+        widths.sum::<usize>() + MARGIN <= self.available + gap
     }
 
     fn shown(&self) -> Vec<(usize, Demand)> {
@@ -182,13 +190,13 @@ impl Arrangement {
     }
 
     /// Returns the number of free columns, which is negative if the table is too wide. The last
-    /// column needs no gap, but keeps what a wide gap adds as a margin.
+    /// column has a margin in place of its gap.
     fn free_columns(&self) -> isize {
         let width_of = |(index, demand): (usize, Demand)| {
             demand.width_with_gap(self.widths[index].unwrap_or(0), self.gap)
         };
         let used: usize = self.shown().into_iter().map(width_of).sum();
-        (self.available + NARROW_GAP) as isize - used as isize
+        (self.available + self.gap) as isize - (used + MARGIN) as isize
     }
 
     /// Shows the columns with the given priorities, most important first, for as long as `fits`
@@ -228,6 +236,16 @@ impl Arrangement {
         }
     }
 
+    /// Gives the meters their bars if there is room for all of them.
+    fn grow_meters(&mut self) {
+        let mut meters = self.shown();
+        meters.retain(|(_, demand)| demand.role == Role::Meter);
+        let missing: usize = meters.iter().map(|(_, demand)| demand.full - demand.needed).sum();
+        if missing as isize <= self.free_columns() {
+            self.grow(Role::Meter, |demand| demand.full);
+        }
+    }
+
     /// Widens the columns of `role` toward `target` with the free space, which they share evenly.
     fn grow(&mut self, role: Role, target: fn(&Demand) -> usize) {
         let shown = self.shown();
@@ -250,7 +268,7 @@ fn beside_whole_names(demand: &Demand) -> usize {
 
 /// Returns a column's width in a table whose names are whole, and whose images have their names.
 fn beside_whole_images(demand: &Demand) -> usize {
-    if demand.role == Role::Text { demand.needed } else { demand.preferred }
+    if matches!(demand.role, Role::Text | Role::Meter) { demand.needed } else { demand.preferred }
 }
 
 /// Places the columns in `available` cells. A column that is left out has no demand, and one that
@@ -290,6 +308,7 @@ pub(super) fn place(demands: &[Option<Demand>], available: usize) -> Vec<Option<
     for role in [Role::Name, Role::Image, Role::Text] {
         table.grow(role, |demand| demand.preferred);
     }
+    table.grow_meters();
     for role in [Role::Name, Role::Fixed, Role::Image, Role::Text] {
         table.grow(role, |demand| demand.full);
     }
@@ -317,7 +336,7 @@ mod tests {
             whole: *whole,
             min: whole.saturating_sub(prefix).max(1),
             name: Some(NameKind::Object),
-            is_blank: false,
+            ..CellWidths::default()
         };
         Some(Demand::new(Content::of(&Vec::from_iter(widths.iter().map(cell))), 4, 0, 0, 0))
     }
@@ -334,10 +353,10 @@ mod tests {
     fn table_gives_up_minor_columns_then_prefixes_then_important_columns() {
         let demands = [names(&[40], 10), fixed(8, 0), fixed(10, 1), fixed(6, 7)];
         assert_eq!(widths(&demands, 71), [40, 8, 10, 6]);
-        assert_eq!(widths(&demands, 60), [40, 8, 10, 0]);
-        assert_eq!(widths(&demands, 50), [30, 8, 10, 0]);
-        assert_eq!(widths(&demands, 49), [40, 8, 0, 0]);
-        assert_eq!(widths(&demands, 29), [20, 8, 0, 0]);
+        assert_eq!(widths(&demands, 61), [40, 8, 10, 0]);
+        assert_eq!(widths(&demands, 51), [30, 8, 10, 0]);
+        assert_eq!(widths(&demands, 50), [40, 8, 0, 0]);
+        assert_eq!(widths(&demands, 30), [20, 8, 0, 0]);
     }
 
     #[test]
@@ -363,11 +382,11 @@ mod tests {
                 prop_assert!(pair[0].offset + pair[0].width < pair[1].offset);
             }
             let last = placed[placed.len() - 1];
-            prop_assert!(last.offset + last.width <= available);
+            prop_assert!(last.offset + last.width < available);
             let cut_names = lengths.iter().filter(|length| **length > placed[0].width).count();
             if cut_names * 20 > lengths.len() {
                 prop_assert_eq!(placed.len(), 2);
-                prop_assert_eq!(placed[0].width + NARROW_GAP + 8, available);
+                prop_assert_eq!(placed[0].width + NARROW_GAP + 8 + MARGIN, available);
             }
         }
     }

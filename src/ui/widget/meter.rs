@@ -8,7 +8,7 @@ pub const EMPTY: &str = "─";
 /// The width of a percentage such as `100%`.
 pub const PERCENT_WIDTH: usize = 4;
 /// A shorter bar would say less than the percentage beside it.
-const MIN_BAR_WIDTH: usize = 3;
+const MIN_BAR_WIDTH: usize = 6;
 
 /// Returns the color for a share of a limit, where 1 is the whole limit.
 pub fn level_color(share: f64) -> Slot {
@@ -69,10 +69,11 @@ mod tests {
 
     #[test]
     fn meter_is_full_only_at_its_capacity() {
-        assert_eq!(text(0.003, 10), "─────   0%");
-        assert_eq!(text(0.42, 10), "━━───  42%");
-        assert_eq!(text(0.99, 10), "━━━━─  99%");
-        assert_eq!(text(1.5, 10), "━━━━━ 150%");
-        assert_eq!(text(0.42, 7), " 42%");
+        assert_eq!(text(0.003, 11), "──────   0%");
+        assert_eq!(text(0.17, 11), "━─────  17%");
+        assert_eq!(text(0.47, 11), "━━━───  47%");
+        assert_eq!(text(0.99, 11), "━━━━━─  99%");
+        assert_eq!(text(1.5, 11), "━━━━━━ 150%");
+        assert_eq!(text(0.42, 10), " 42%");
     }
 }

@@ -85,7 +85,9 @@ impl Workspace<'_> {
         match follow_up {
             FollowUp::OpenProblemLogs => self.open_problem_logs(),
             FollowUp::Step(step) => self.start_step(&step),
-            FollowUp::Silence(problem) => self.operator().toggle_silence(&problem),
+            FollowUp::Suppress(act, problem) => self.operator().toggle_suppression(act, problem),
+            FollowUp::RotateLog(_) if self.cluster.is_read_only() => self.describe(),
+            FollowUp::RotateLog(service) => self.operator().plan_log_rotation(service),
             FollowUp::Reach(url) => match ReachQuery::parse(&[&url]) {
                 Ok(query) => self.open_reach(query),
                 Err(error) => self.cluster.show_toast(error.to_string()),
@@ -150,6 +152,17 @@ impl Workspace<'_> {
                 .wait_for_tasks(|operator| operator.pending.action = Some(action));
         }
 
+        // Below a node's Disk tab, a volume stands for its copy on that node.
+        if let (Some(node), [Subject::Volume(name)]) = (self.screens.disk_node.clone(), selection) {
+            match act {
+                ActionKind::Enter | ActionKind::BrowseVolume if !self.cluster.is_read_only() => {
+                    return self.operator().browse_copy(name, &node);
+                }
+                ActionKind::Remove => return self.operator().remove_copy(name.clone(), vec![node]),
+                _ => {}
+            }
+        }
+
         let availability = |to| Change::Node(NodeChange::Availability(to));
         let role = |to| Change::Node(NodeChange::Role(to));
         match act {
@@ -161,8 +174,8 @@ impl Workspace<'_> {
                 self.cluster.show_toast("Only the preview and Overview panes can be zoomed.");
             }
             ActionKind::Zoom => self.screens.toggle_zoom(self.cluster),
-            ActionKind::PreviousTab => self.step_preview_tab(-1),
-            ActionKind::NextTab => self.step_preview_tab(1),
+            ActionKind::PreviousTab => self.step_tab(-1),
+            ActionKind::NextTab => self.step_tab(1),
             ActionKind::TogglePreview if self.screens.previewed_list().is_none() => {
                 self.cluster.show_toast("This view has no preview.");
             }
@@ -221,11 +234,9 @@ impl Workspace<'_> {
 
             // Removal and cleanup
             ActionKind::Remove => self.operator().remove(selection),
-            ActionKind::Prune if matches!(self.screens.focus(), View::Nodes | View::Images) => {
-                self.operator().prune(selection);
-            }
-            ActionKind::Prune => {
-                self.cluster.show_toast("Open Nodes or :images to prune images.");
+            ActionKind::Prune => self.prune(selection),
+            ActionKind::MeasureVolumes if let Some(node) = self.screens.disk_node.clone() => {
+                self.cluster.measure_disk(node);
             }
             ActionKind::MeasureVolumes if self.screens.view == View::Volumes => {
                 self.cluster.measure_volumes();
@@ -303,11 +314,8 @@ impl Workspace<'_> {
             ActionKind::NextCluster => self.cluster.requests.push(Request::Cycle(1)),
             ActionKind::PreviousCluster => self.cluster.requests.push(Request::Cycle(-1)),
             ActionKind::Pause => self.toggle_pause(),
-            ActionKind::History if !self.screens.visible().contains(&View::Tasks) => {
-                let key = self.cluster.key_hint(ActionKind::GoTo(View::Tasks));
-                self.cluster.show_toast(format!(
-                    "Task history is available in the Tasks view. Press {key}."
-                ));
+            ActionKind::History if !self.screens.is_shown(View::Tasks) => {
+                self.open_task_history(selection);
             }
             ActionKind::History => self.screens.tasks.toggle_history(),
 
@@ -394,9 +402,9 @@ impl Workspace<'_> {
         }
     }
 
-    /// Moves the cursor of the zoomed preview, or else that of the focused screen.
+    /// Moves the cursor of the focused preview, or else that of the focused screen.
     fn navigate(&mut self, act: ActionKind) {
-        if self.screens.preview.is_zoomed {
+        if self.screens.preview.has_focus() {
             self.screens.preview.navigable_mut().navigate(act);
         } else if let Some(scrollable) = self.screen_mut().navigable_mut() {
             scrollable.navigate(act);
@@ -447,7 +455,7 @@ impl Workspace<'_> {
         }
     }
 
-    /// Opens the prompt that searches the zoomed preview, or else filters the focused list.
+    /// Opens the prompt that searches the focused preview, or else filters the focused list.
     fn prompt_for_search(&mut self) {
         if self.screens.view == View::Logs && self.screens.logs.log.is_none() {
             self.open_all_logs();
@@ -455,7 +463,7 @@ impl Workspace<'_> {
 
         let preview = &self.screens.preview;
         let prompt = match preview.tab() {
-            _ if !preview.is_zoomed => LinePrompt::filter(self.filter_text()),
+            _ if !preview.has_focus() => LinePrompt::filter(self.filter_text()),
             Tab::Charts => return self.cluster.show_toast("Charts have no text to search."),
             Tab::Errors | Tab::Settings | Tab::Changes | Tab::Summary | Tab::Tasks | Tab::Disk => {
                 LinePrompt::page_search(&preview.search.filter.text)
@@ -472,12 +480,25 @@ impl Workspace<'_> {
         self.popups.push(Popup::Line(prompt));
     }
 
-    /// Switches the preview's tab, or shows the preview if it is hidden.
-    fn step_preview_tab(&mut self, delta: isize) {
-        if !matches!(self.screens.previewed_list(), Some(View::Services | View::Nodes)) {
-            self.cluster.show_toast("Only the previews of a service and of a node have tabs.");
-        } else if !std::mem::take(&mut self.screens.preview.is_hidden) {
-            self.screens.preview.step_tab(delta, self.cluster.now());
+    /// Switches to another tab, or shows the preview if it is hidden.
+    fn step_tab(&mut self, delta: isize) {
+        if let Some(tab) = self.screens.next_tab(delta) {
+            self.screens.open_tab(tab, self.cluster);
+        } else if matches!(self.screens.previewed_list(), Some(View::Services | View::Nodes)) {
+            self.screens.preview.is_hidden = false;
+        } else {
+            self.cluster.show_toast("This view has no tabs.");
+        }
+    }
+
+    /// Plans a clean-up of what the focused list shows.
+    fn prune(&mut self, selection: &[Subject]) {
+        let node = self.screens.disk_node.clone();
+        match self.screens.focus() {
+            View::Nodes => self.operator().prune(selection),
+            View::Images => self.operator().prune(node.map(Subject::Node).as_slice()),
+            View::Containers | View::Volumes => self.operator().prune_selected(selection, node),
+            _ => self.cluster.show_toast("Open Nodes, :images, :containers or :volumes to prune."),
         }
     }
 

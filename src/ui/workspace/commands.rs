@@ -57,7 +57,8 @@ impl Workspace<'_> {
         verb: &str,
         argument: Option<&str>,
     ) -> Option<Result<(), String>> {
-        let prunes_all_nodes = self.screens.focus() != View::Nodes && !self.cluster.is_read_only();
+        let prunes_all_nodes = !matches!(self.screens.focus(), View::Nodes | View::Images)
+            && !self.cluster.is_read_only();
         Some(match (verb, argument) {
             ("theme", name) => self.theme_command(name),
             ("plugin", Some(name)) => self.plugin_command(name),

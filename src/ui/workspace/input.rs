@@ -144,8 +144,13 @@ impl Workspace<'_> {
         if self.view_state().context() == KeyContext::Log {
             self.screens.logs.scroll_horizontally(direction * PAN_COLUMNS);
         }
-        if self.screens.view == View::Map && self.multi_cluster.active.is_none() {
+        if self.multi_cluster.active.is_some() {
+            return;
+        }
+        if self.screens.view == View::Map {
             self.screens.map.step_sideways(direction);
+        } else if self.screens.has_tabs() {
+            self.act(if direction > 0 { ActionKind::NextTab } else { ActionKind::PreviousTab });
         }
     }
 }

@@ -33,13 +33,16 @@ pub(crate) struct Layers {
 impl Layers {
     /// Creates layers that show `view`, with no popups.
     pub fn new(view: View, hides_preview: bool, customization: &Customization) -> Self {
-        let mut screens = Screens::new(view);
+        let mut screens = Screens::new();
         screens.preview.is_hidden = hides_preview;
         for (view, layout) in &customization.columns {
-            if let Some(rows) = screens.get_mut(*view).rows_mut() {
+            if *view == View::Usage {
+                screens.usage_layout = layout.clone();
+            } else if let Some(rows) = screens.get_mut(*view).rows_mut() {
                 rows.set_layout(layout.clone());
             }
         }
+        screens.start_with(view);
         Self {
             screens,
             popups: Vec::new(),
@@ -110,8 +113,7 @@ impl Layers {
             return screens.map.metered_nodes();
         }
 
-        let is_listed =
-            screens.visible().contains(&View::Nodes) && screens.is_on_screen(View::Nodes);
+        let is_listed = screens.is_shown(View::Nodes);
         let has_meters =
             screens.view == View::Nodes || is_listed && node_meters::are_wanted(cluster);
         if has_meters { screens.nodes.table.visible_rows().to_vec() } else { Vec::new() }

@@ -121,7 +121,7 @@ impl Workspace<'_> {
                 let onset = problem.and_then(|problem| problem.since.at_latest());
                 last_loss.copied().filter(|_| is_about_outage).or(onset)
             }
-            (View::Events, _) => self.screens.events.entry(self.cluster).map(|entry| entry.at),
+            (View::Events, _) => self.screens.events.entry().map(|entry| entry.at),
             (View::Logs, Some(log)) => {
                 if log.source == LogSource::Journal(node.clone(), kind) {
                     kind = JournalKind::Kernel;

@@ -55,7 +55,7 @@ impl Workspace<'_> {
         };
 
         // When opened from an event, jump to the time of the event.
-        let event_time = self.screens.events.entry(self.cluster).map(|entry| entry.at);
+        let event_time = self.screens.events.entry().map(|entry| entry.at);
         let event_time = event_time.filter(|_| self.screens.focus() == View::Events);
         let in_problems = self.screens.focus() == View::Problems;
         let evidence_task =

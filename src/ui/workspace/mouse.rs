@@ -82,8 +82,10 @@ impl MouseState {
 
         match event.kind {
             MouseEventKind::Down(MouseButton::Left) => {
-                if workspace.screens.preview.click(x, y, now) || workspace.screens.preview.is_zoomed
-                {
+                if let Some(tab) = workspace.screens.tab_at(x, y) {
+                    return workspace.screens.open_tab(tab, workspace.cluster);
+                }
+                if workspace.screens.preview.is_zoomed {
                     return;
                 }
                 let edge = workspace.screens.edge_at(area, x, y);
@@ -130,6 +132,9 @@ impl Workspace<'_> {
             if *pane != self.screens.overview.pane() {
                 self.screens.focus_pane(*pane);
             }
+        }
+        if self.screens.preview.is_focused && !self.screens.preview.contains(x, y) {
+            self.screens.preview.unfocus();
         }
         area.contains((x, y).into())
     }

@@ -5,8 +5,9 @@ use skep_session::Command;
 
 use crate::{
     actions::{ActionKind, views::View},
-    popup::{Page, PageKind, Popup, disk_items::DiskItems},
-    screen::{preview::Tab, tasks::TaskScope},
+    popup::{Page, PageKind, Popup},
+    screen::{Screen, preview::Tab, tasks::TaskScope},
+    state::disk_contents::{DiskContents, DiskKind},
     workspace::Workspace,
 };
 
@@ -33,6 +34,9 @@ impl Workspace<'_> {
                 if let Some(log) = &mut self.screens.logs.log {
                     log.return_to_present();
                 }
+            }
+            View::Map if let Some(node @ Subject::Node(_)) = self.view_state().subject() => {
+                self.screens.map.select(&node, self.cluster);
             }
             View::Containers => {
                 if let Some((node, container)) = self.selected_node_and_container() {
@@ -87,12 +91,45 @@ impl Workspace<'_> {
         self.screens.preview.select_tab(Tab::Disk, self.cluster.now());
     }
 
+    /// Lists the images, the volumes or the containers of `node`, whichever take the most space.
+    fn list_disk(&mut self, node: NodeId) {
+        let Some(contents) = DiskContents::of(&node, &self.cluster.model) else {
+            return self.cluster.show_toast("The disk has not been measured yet.");
+        };
+        let kinds = [
+            (DiskKind::Containers, View::Containers),
+            (DiskKind::Logs, View::Containers),
+            (DiskKind::Volumes, View::Volumes),
+            (DiskKind::Images, View::Images),
+        ];
+        let largest = kinds.into_iter().max_by_key(|(kind, _)| contents.size(*kind));
+        let has_large_logs = contents.size(DiskKind::Logs) > contents.size(DiskKind::Containers);
+
+        self.go_to(largest.map_or(View::Images, |(_, view)| view));
+        self.screens.containers.open(node.clone(), None);
+        self.screens.set_disk_node(Some(node));
+        for view in [View::Images, View::Volumes, View::Containers] {
+            let column = if view == View::Containers && has_large_logs { "LOG" } else { "SIZE" };
+            if let Some(rows) = self.screens.get_mut(view).rows_mut() {
+                rows.set_filter("");
+                rows.rank_by(column, None);
+            }
+        }
+    }
+
+    /// Lists the current and the earlier tasks of the selected service or node, or else all.
+    pub(super) fn open_task_history(&mut self, selection: &[Subject]) {
+        self.open_tasks(match selection {
+            [Subject::Service(id)] => TaskScope::Service(id.clone()),
+            [Subject::Node(id)] => TaskScope::Node(id.clone()),
+            _ => TaskScope::All,
+        });
+        self.screens.tasks.shows_history = true;
+    }
+
     pub(crate) fn drill_down(&mut self) {
         if let Some(node) = self.screens.preview.disk_node() {
-            return match DiskItems::new(node, self.cluster) {
-                Some(items) => self.popups.push(Popup::DiskItems(Box::new(items))),
-                None => self.cluster.show_toast("The disk has not been measured yet."),
-            };
+            return self.list_disk(node.clone());
         }
 
         match self.view_state().subject() {

@@ -48,6 +48,9 @@ impl Workspace<'_> {
             PopupRequest::Copy { text, description, note } => {
                 self.cluster.copy(text, description, note)
             }
+            PopupRequest::Suppress(problem, quiet) => {
+                self.operator().suppress(&problem, Some(quiet))
+            }
             PopupRequest::MeasureDisk(node) => self.cluster.measure_disk(node),
             PopupRequest::EditExternally(request) => {
                 self.cluster.effects.push(Effect::Edit(self.cluster.no, request))

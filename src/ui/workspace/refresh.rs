@@ -57,9 +57,17 @@ impl Workspace<'_> {
         if !self.cluster.is_live() || !model.live().is_loaded() || model.is_paused() {
             return;
         }
+        let disk_node = self.screens.disk_node.clone();
+        // A clean-up discards the measurement.
+        if let Some(node) = &disk_node
+            && !model.storage.disk_measurements.contains_key(node)
+        {
+            self.cluster.measure_disk(node.clone());
+        }
         match self.screens.view {
             View::Images => {
-                let nodes = self.cluster.listed_nodes();
+                let nodes =
+                    disk_node.map_or_else(|| self.cluster.listed_nodes(), |node| vec![node]);
                 self.cluster.refresh_images(nodes);
             }
             View::Nodes => {

@@ -302,6 +302,7 @@ fn build_cache_is_pruned_only_on_request_and_only_if_old_and_unused() {
         volumes: None,
         volume_sizes: Default::default(),
         container_sizes: Default::default(),
+        log_sizes: Default::default(),
         writable_layers: None,
         build_cache: Some(vec![record(1, 30, false), record(20, 1, false), record(300, 30, true)]),
         logs: Ok(vec![log("web", true), log("rotated", false)]),

@@ -170,6 +170,20 @@ fn plan_for_several_nodes_considers_their_combined_effect() {
     }
 }
 
+#[test]
+fn drain_of_two_nodes_counts_all_replicas_of_a_service() {
+    let mut c = cluster().node("a").node("b").node("c").service("web", 8);
+    for (task, node) in c.tasks.iter_mut().zip([0, 1, 1, 2, 2, 2, 2, 2]) {
+        task.node = Some(c.nodes[node].id.clone());
+    }
+    let drained = plan_all(&c, &["a", "b"], NodeChange::Availability(Availability::Drain));
+    let uptime = drained.outline(&c.store()).services[0].uptime.clone();
+    assert!(
+        matches!(uptime, skep::action::plan::Uptime::Up { up: 5, running: 8, .. }),
+        "{uptime:?}"
+    );
+}
+
 /// Someone else demotes another manager while the user is reviewing the plan.
 #[test]
 fn demotion_is_outdated_if_it_would_leave_fewer_managers_than_shown() {

@@ -172,15 +172,17 @@ impl ServiceRow {
     fn merge_eviction(&mut self, other: &Self, store: &Store) {
         self.tasks += other.tasks;
         self.changes = vec![RowChange::other("leaves several nodes")];
+        // Each eviction counts only the tasks that the earlier ones have left.
+        let running = store.service_by_name(&self.name).map_or(0, |service| {
+            store.tasks_of(&service.id).filter(|task| store.is_running(task)).count() as u64
+        });
         self.uptime = match self.uptime.min(other.uptime) {
-            Uptime::Up { running, .. } if running <= self.tasks => {
+            Uptime::Up { .. } if running <= self.tasks => {
                 store.service_by_name(&self.name).map_or(Uptime::DownBriefly, |service| {
                     Uptime::until_restarted(service, None, store)
                 })
             }
-            Uptime::Up { running, gap, .. } => {
-                Uptime::Up { up: running - self.tasks, running, gap }
-            }
+            Uptime::Up { gap, .. } => Uptime::Up { up: running - self.tasks, running, gap },
             worst => worst,
         };
     }

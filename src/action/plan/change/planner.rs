@@ -1,9 +1,6 @@
 //! Plans a change for each of its objects.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, HashSet},
-};
+use std::collections::{BTreeMap, HashSet};
 
 use serde_json::Value;
 use skep_base::sort::SharedSort;
@@ -243,7 +240,7 @@ impl Plan {
             let text = format!("This plan may be incomplete because skep can't read all {lists}.");
             plan.warnings.insert(0, Warning::caution(WarningId::IncompleteData, text));
         }
-        plan.warnings.shared_sort_by_key(|warning| Reverse(warning.severity));
+        plan.warnings.shared_sort_by_key(Warning::rank);
         let verb = change.verb();
         plan.title = match (plan.steps.as_slice(), documents) {
             ([], [document]) => format!("{verb} {}", document.name),
@@ -277,7 +274,7 @@ impl Plan {
             self.confirm = ConfirmMode::Type(self.confirm_name());
         }
         self.warnings.push(warning);
-        self.warnings.shared_sort_by_key(|warning| Reverse(warning.severity));
+        self.warnings.shared_sort_by_key(Warning::rank);
     }
 
     /// Adds the warnings that follow from the registry's response for the plan's image.

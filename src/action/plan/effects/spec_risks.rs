@@ -137,7 +137,7 @@ fn major_version_with_data(update: SpecUpdate<'_>) -> Option<Warning> {
     )
 }
 
-/// Returns a note if another major version of the image gets the data that the old one has written.
+/// Returns a warning if another major version of the image gets the data that the old one has written.
 pub(super) fn major_version_risk(
     service: &str,
     [old_image, image]: [&str; 2],
@@ -158,18 +158,20 @@ pub(super) fn major_version_risk(
         !mount.source.is_empty() && mount.holds_data() && old_mounts.iter().any(was_written)
     };
     let data = &mounts.iter().find(keeps_data)?.source;
-    let text = if to > from {
-        format!(
-            "{service} goes from major version {from} to {to}, which may convert or reject the \
-             data in {data}. A rollback may not undo that. Back it up first."
-        )
+    let warning = if to > from {
+        let text = format!(
+            "Version {to} of {service} may convert or reject the data in {data}. A rollback may \
+             not undo that, so back it up first."
+        );
+        Warning::danger(WarningId::MajorVersionChanges, text)
     } else {
-        format!(
-            "{service} goes back to major version {to}, which may reject the data that {from} has \
-             written to {data}."
-        )
+        let text = format!(
+            "Version {to} of {service} may reject the data that version {from} has written to \
+             {data}."
+        );
+        Warning::caution(WarningId::MajorVersionChanges, text)
     };
-    Some(Warning::note(WarningId::MajorVersionChanges, text).for_service(service))
+    Some(warning.for_service(service).lasting())
 }
 
 /// Returns a warning if the user typed a new tag in front of the old digest.

@@ -1,6 +1,6 @@
 //! Plans a graceful drain or a rebalance, and turns its approval into plans for single writes.
 
-use std::{cmp::Reverse, collections::BTreeSet};
+use std::collections::BTreeSet;
 
 use skep_base::sort::SharedSort;
 use skep_cluster::{
@@ -221,7 +221,7 @@ impl MaintenancePlan {
             self.warnings.extend(warnings);
             self.query.merge(query);
         }
-        self.warnings.shared_sort_by_key(|warning| Reverse(warning.severity));
+        self.warnings.shared_sort_by_key(Warning::rank);
         if self.warnings.iter().any(|warning| warning.severity == Severity::Danger) {
             self.require_typed_confirmation();
         }

@@ -10,7 +10,7 @@ mod loss;
 mod notices;
 pub(super) mod shortage;
 
-use std::fmt;
+use std::{cmp::Reverse, fmt};
 
 use serde::{Serialize, Serializer};
 
@@ -168,6 +168,14 @@ impl Warning {
 
     pub(crate) fn with_details(self, details: Details) -> Self {
         Self { details: Some(details), ..self }
+    }
+
+    /// Returns a key that sorts the most severe warnings first, and among them those whose harm
+    /// can't be undone.
+    pub(crate) fn rank(&self) -> impl Ord + use<> {
+        let is_permanent = self.consequence == Some(Consequence::DataLoss)
+            || self.id == WarningId::MajorVersionChanges;
+        Reverse((self.severity, is_permanent))
     }
 
     /// Returns true if the verdict stands in for this warning.

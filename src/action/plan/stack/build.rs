@@ -1,7 +1,7 @@
 //! Builds a plan of several writes. Each request has a builder, which lists the checks that apply
 //! to it in the order in which their warnings appear.
 
-use std::{cmp::Reverse, collections::HashSet};
+use std::collections::HashSet;
 
 use serde_json::Value;
 use skep_base::sort::SharedSort;
@@ -311,7 +311,7 @@ impl<'a> Builder<'a> {
         let Self { mut plan, recording, store, names } = self;
         plan.blockers.extend(blocker::names_taken(&plan.changes, recording, store));
         plan.blockers.extend(ports::conflict_blockers(&plan.changes, store));
-        plan.warnings.shared_sort_by_key(|warning| Reverse(warning.severity));
+        plan.warnings.shared_sort_by_key(Warning::rank);
         for change in &mut plan.changes {
             plan.query.merge(std::mem::take(&mut change.query));
         }

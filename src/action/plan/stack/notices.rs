@@ -27,7 +27,8 @@ impl StackPlan {
         // An image that stays against its file is the one note that contradicts what the user wrote.
         let is_kept_image = |warning: &Warning| warning.id == WarningId::ImageKept;
         let is_other = |warning: &Warning| is_listed_by_object(warning) && !is_kept_image(warning);
-        let named = self.all_warnings().filter(|warning| warning.service.is_some());
+        let mut named = Vec::from_iter(self.all_warnings().filter(|own| own.service.is_some()));
+        named.shared_sort_by_key(|warning| warning.rank());
         let own = self.warnings.iter().filter(|warning| is_listed_by_object(warning));
         let unmet = self.unmet().map(|unmet| (Severity::Caution, unmet.to_string()));
 

@@ -286,7 +286,7 @@ pub(super) fn missing_image_warning(
     (!images.is_empty()).then(|| image_not_running(&images.join(", ")))
 }
 
-/// Warns about new images that are written without a digest, with one warning per cause.
+/// Notes the new images that are written without a digest, with one note for each cause.
 pub(super) fn no_digest_warnings(plan: &StackPlan, recording: &Recording) -> Vec<Warning> {
     let mut images: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     let is_new = |image: &&str| {
@@ -302,7 +302,7 @@ pub(super) fn no_digest_warnings(plan: &StackPlan, recording: &Recording) -> Vec
         let images = Vec::from_iter(images).join(", ");
         let cause = if cause.is_empty() { String::new() } else { format!(" ({cause})") };
         let text = format!("No digest for {images}, so nodes may run different images{cause}.");
-        Warning::caution(WarningId::NoDigest, text).about(&images)
+        Warning::note(WarningId::NoDigest, text).about(&images)
     });
     warnings.collect()
 }

@@ -1,18 +1,18 @@
 //! Formats the outline of any plan as human-readable text.
 
-use std::io::IsTerminal;
-
 use anstyle::{AnsiColor, Style};
 use skep_action::{
-    plan::{Level, MAX_LINES_PER_ROW, OutlineLine, PlanOutline, RowName, Severity, Table, Tone},
+    plan::{
+        Level, ObjectChange, OutlineLine, PlanOutline, RowName, Severity, Table, TableLine, Tone,
+    },
     spec::{DiffLine, Mark},
 };
 use skep_base::text::{clean, split_first_sentence};
 use skep_config::ColorDepth;
 
-use crate::shared::output::print_styled;
+use crate::shared::output::{print_styled, terminal_columns};
 
-/// The width of the table, unless the terminal is narrower. The details have the full text.
+/// The width of the table in a wide terminal. In a file, its lines have no limit.
 const MAX_TABLE_WIDTH: usize = 110;
 
 /// The sanitized pieces of a line.
@@ -20,13 +20,9 @@ type Line = Vec<(Style, String)>;
 
 /// Prints a plan to standard output.
 pub fn print_plan(plan: &PlanOutline) -> anyhow::Result<()> {
-    let is_terminal = std::io::stdout().is_terminal();
-    let size = if is_terminal { crossterm::terminal::size().ok() } else { None };
-    // A terminal with an unknown size reports 0 columns.
-    let columns = size.map(|(columns, _)| usize::from(columns)).filter(|columns| *columns > 0);
     let has_color = ColorDepth::detect() != ColorDepth::Mono;
 
-    let lines = plan_lines(plan, columns);
+    let lines = plan_lines(plan, terminal_columns());
     let mut parts = Vec::new();
     for line in &lines {
         for (style, text) in line {
@@ -52,10 +48,17 @@ pub fn plan_text(plan: &PlanOutline) -> String {
 fn plan_lines(plan: &PlanOutline, terminal_columns: Option<usize>) -> Vec<Line> {
     let plan = &plan.with_short_names(&|_| None);
     let head = head(plan);
-    let width = terminal_columns.map_or(MAX_TABLE_WIDTH, |columns| columns.min(MAX_TABLE_WIDTH));
+    let width = terminal_columns.map_or(usize::MAX, |columns| columns.min(MAX_TABLE_WIDTH));
     let mut changes = table(plan, width);
-    changes.extend(plan.changes.iter().flat_map(change_lines).map(plain));
-    let details = plan.details.iter().flat_map(change_lines).map(plain).collect();
+    for line in &plan.changes {
+        match line {
+            OutlineLine::Item(text) => {
+                changes.push(toned(TableLine::of_change(&format!("  {text}"))))
+            }
+            other => changes.extend(change_lines(other).into_iter().map(plain)),
+        }
+    }
+    let details = plan.details.iter().flat_map(detail_lines).map(plain).collect();
     let notes = notes(plan);
     let alerts = plan.alerts().into_iter().map(alert).collect();
 
@@ -90,13 +93,17 @@ fn table(plan: &PlanOutline, width: usize) -> Vec<Line> {
         heading: plan.table_heading(),
         width,
     };
+    table.lines(usize::MAX).into_iter().map(toned).collect()
+}
+
+fn toned(line: TableLine) -> Line {
     let style = |tone| match tone {
-        Tone::Plain | Tone::Dim => Style::new(),
+        Tone::Plain => Style::new(),
+        Tone::Dim => Style::new().dimmed(),
         Tone::Removed => AnsiColor::Red.on_default(),
         Tone::Level(level) => level_style(level),
     };
-    let lines = table.lines(MAX_LINES_PER_ROW).into_iter();
-    lines.map(|line| line.0.into_iter().map(|(tone, text)| (style(tone), text)).collect()).collect()
+    line.0.into_iter().map(|(tone, text)| (style(tone), text)).collect()
 }
 
 /// Returns the notes, what was not checked, and the equivalent commands.
@@ -135,6 +142,19 @@ fn styled(style: Style, text: &str) -> (Style, String) {
 
 fn plain(text: String) -> Line {
     vec![styled(Style::new(), &text)]
+}
+
+/// Formats what a detail adds to the changes, which are printed in full.
+fn detail_lines(line: &OutlineLine) -> Vec<String> {
+    match line {
+        OutlineLine::Diff(_) => Vec::new(),
+        OutlineLine::Object(object) if object.effects.is_empty() => Vec::new(),
+        OutlineLine::Object(object) => {
+            let effects = ObjectChange { descriptions: Vec::new(), ..object.clone() };
+            change_lines(&OutlineLine::Object(effects))
+        }
+        other => change_lines(other),
+    }
 }
 
 fn change_lines(line: &OutlineLine) -> Vec<String> {

@@ -86,7 +86,7 @@ pub(super) fn rank(
     (ranked.collect(), folded)
 }
 
-/// Returns `None` for the usual errors of a service that is not a suspect.
+/// Returns `None` for the routine lines and the usual errors of a service that is not a suspect.
 fn relevance(row: &Difference, focus: &Focus<'_>, now: Timestamp) -> Option<Relevance> {
     let observation = &row.observation;
     let id = row.subject.service();
@@ -96,6 +96,9 @@ fn relevance(row: &Difference, focus: &Focus<'_>, now: Timestamp) -> Option<Rele
     Some(match observation.fact {
         Fact::RecurringLine { .. } if !focus.suspects(row) => return None,
         _ if is_neighbor && is_at_moment(observation, focus) => Relevance::InQuestion,
+        Fact::NewLine { level, .. } if level < LogLevel::Warning && !focus.suspects(row) => {
+            return None;
+        }
         _ if weight(observation) == 0 && !focus.is_asked => Relevance::Routine,
         _ if focus.names(row) && !focus.is_asked => Relevance::InQuestion,
         _ if focus.suspects(row) && (observation.continues() || is_change) => Relevance::Suspect,

@@ -111,23 +111,24 @@ impl Page<'_> {
         self.end_paragraph();
     }
 
-    /// Adds the headline, the links, the leads and the preceding change.
-    pub fn add_chain(&mut self, chain: &Chain) {
+    /// Adds a problem in the order of all screens: the object, the cause, the fix and the evidence.
+    pub fn add_incident(&mut self, chain: &Chain, steps: &[NextStep]) {
         let root = &chain.root;
-        self.add(
-            LineStyle::Headline(Some(root.severity)),
-            "",
-            &(self.shorten_names)(&chain.headline),
-        );
+        let headline = (self.shorten_names)(&chain.headline);
+        self.add(LineStyle::Headline(Some(root.severity)), "", &headline);
         self.end_paragraph();
-        self.add_rows(chain.rows().enumerate().map(|(index, (link, text))| {
-            (
-                LineStyle::Link(index),
-                &*link.object,
-                text.to_owned(),
-                link.logged_error.as_ref().map(|error| &*error.line),
-            )
+
+        let mut rows = Vec::from_iter(chain.rows().enumerate().map(|(index, (link, text))| {
+            let quote = link.logged_error.as_ref().map(|error| &*error.line);
+            (LineStyle::Link(index), &*link.object, text.to_owned(), quote)
         }));
+        // The last link is the cause. The headline has already named it if there are others.
+        let is_alone = rows.len() == 1;
+        if let Some((style, _, text, quote)) = rows.last_mut() {
+            let style = if is_alone { *style } else { LineStyle::Text };
+            let text = if is_alone { std::mem::take(text) } else { String::new() };
+            self.add_cause(style, &text, quote.take());
+        }
         if !root.leads.is_empty() {
             self.add(LineStyle::Text, "", "The cause is not proven. It may be:");
             self.add_rows(root.leads.iter().map(|lead| {
@@ -135,10 +136,26 @@ impl Page<'_> {
                 (LineStyle::Text, &*lead.name, truncate_end(&lead.text, MAX_CHANGE_CHARS), quote)
             }));
         }
+        self.add_steps(steps);
+
         if let Some(change) = &root.preceding_change {
             let at = change.at.format_moment(self.now);
             let text = truncate_end(&change.text, MAX_CHANGE_CHARS);
             self.add(LineStyle::Text, "", &format!("Changed at {at}: {text}"));
+            self.end_paragraph();
+        }
+        if !is_alone {
+            self.add_rows(rows.into_iter());
+        }
+    }
+
+    /// Adds what the headline leaves out about the cause, and the error that the cause has logged.
+    fn add_cause(&mut self, style: LineStyle, text: &str, quote: Option<&str>) {
+        if !text.is_empty() {
+            self.add(style, "  ", text);
+        }
+        if let Some(quote) = quote {
+            self.add_quote(style, 2, ("", quote), self.quote_lines);
         }
     }
 

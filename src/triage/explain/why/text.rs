@@ -27,9 +27,12 @@ impl Explanation {
         let (first, others) = self.chains.split_at(self.chains.len().min(is_about_problem.into()));
         let add_chains = |page: &mut Page<'_>, chains: &[super::Chain]| {
             for chain in chains.iter().take(MAX_CHAINS - 1) {
-                page.add_chain(chain);
+                page.add_incident(
+                    chain,
+                    &chain.next_steps[..chain.next_steps.len().min(MAX_STEPS)],
+                );
                 page.add_remarks(chain);
-                page.add_steps(&chain.next_steps[..chain.next_steps.len().min(MAX_STEPS)]);
+                page.end_paragraph();
             }
         };
         let [mut page, mut rest] = [(); 2].map(|()| Page::new(width, self.now));
@@ -125,14 +128,16 @@ impl Explanation {
                 _ if observation.is_incident() && observation.continues() => {
                     format!("{name} returns {}", row.text)
                 }
+                Fact::Crashed { .. } => format!("{name} {}", row.text),
+                _ if observation.is_incident() => format!("{name} has returned {}", row.text),
                 _ => return None,
             };
-            Some((row.rank, text))
+            Some((!observation.continues(), row.rank, text))
         });
         let has_proxy_error = self.errors.iter().any(|(_, error)| error.proxy_object.is_some());
         let of_proxy =
             has_proxy_error.then_some("Traefik has logged an error. Test the site with why URL");
-        Some((Severity::Advice, doubts.min().map(|(_, text)| text).or(of_proxy.map(Into::into))?))
+        Some((Severity::Advice, doubts.min().map(|(.., text)| text).or(of_proxy.map(Into::into))?))
     }
 
     /// Adds what happened in the period. With `max_lines`, it adds as many rows as leave the page

@@ -131,7 +131,7 @@ impl SiteRow {
             RouteState::Off => "○",
             RouteState::Unchecked | RouteState::Untested => "?",
             RouteState::Ok if self.site_state == Some(SiteState::Recovering) => "◐",
-            RouteState::Ok => "·",
+            RouteState::Ok => "●",
         }
     }
 

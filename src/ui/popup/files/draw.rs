@@ -1,10 +1,6 @@
 //! Draws the file browser.
 
-use ratatui::{
-    Frame,
-    layout::Rect,
-    text::{Line, Span},
-};
+use ratatui::{Frame, layout::Rect, text::Line};
 use skep_action::plan::task::ReadKind;
 use skep_base::text::pluralize;
 use skep_cluster::volumes::{FileKind, VolumeFile};
@@ -12,21 +8,17 @@ use skep_config::Slot;
 
 use super::{
     FileBrowser,
-    levels::{Directory, FilePreview},
+    levels::{CopyRow, FilePreview},
 };
 use crate::{
     actions::{ActionKind, KeyContext},
-    pane::{clear, draw_border, draw_lines, list::draw_list},
+    pane::{clear, draw_border, draw_lines, draw_rows},
     popup::behavior::{key_hints, title},
     state::cluster::Cluster,
+    table::columns::{Cell, Column, column},
     widget::text,
 };
 
-/// The columns that the cursor's marker takes.
-const MARKER_WIDTH: usize = 2;
-/// The narrowest name column that leaves room for the owner and the mode.
-const MIN_NAME_WIDTH: usize = 24;
-const MAX_NAME_WIDTH: usize = 80;
 const MAX_STATUS_ROWS: usize = 3;
 
 pub(super) fn draw(browser: &FileBrowser, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
@@ -52,9 +44,11 @@ pub(super) fn draw(browser: &FileBrowser, cluster: &Cluster, frame: &mut Frame<'
     if let Some(file) = &browser.file {
         draw_file(file, cluster, frame, body);
     } else if let Some(directory) = browser.directories.last() {
-        draw_directory(directory, cluster, frame, body);
+        let file = |row: &usize| directory.listing.files.get(*row);
+        draw_rows(cluster, frame, body, (&directory.table, FILE_COLUMNS, true), file);
     } else {
-        draw_copies(browser, cluster, frame, body);
+        let copy = |row: &usize| browser.copies.get(*row);
+        draw_rows(cluster, frame, body, (&browser.copy_table, COPY_COLUMNS, true), copy);
     }
 }
 
@@ -96,7 +90,7 @@ fn status(browser: &FileBrowser) -> Option<(String, Slot)> {
     let directory = browser.directories.last()?;
     let mut count = pluralize(directory.listing.files.len(), "entry", "entries");
     if !directory.filter.is_empty() {
-        count = format!("{} of {count} match /{}", directory.cursor.len, directory.filter.text);
+        count = format!("{} of {count} match /{}", directory.table.total, directory.filter.text);
     }
     Some(match directory.listing.limit {
         Some(limit) => (format!("{count}. {}", limit.describe()), Slot::Warn),
@@ -141,51 +135,28 @@ fn draw_file(file: &FilePreview, cluster: &Cluster, frame: &mut Frame<'_>, area:
     file.search.draw(frame, area, lines, &file.scroll);
 }
 
-fn draw_copies(browser: &FileBrowser, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
-    let names = browser.copies.iter().map(|copy| text::width(&text::clean(&copy.site.name)));
-    let width = names.max().unwrap_or(0).max("NODE".len()) + 2;
-    let row = |index: usize| {
-        let copy = &browser.copies[index];
-        vec![
-            Span::styled(
-                text::pad(&text::clean(&copy.site.name), width),
-                cluster.style(Slot::Text),
-            ),
-            Span::styled(copy.status, cluster.style(Slot::Dim)),
-        ]
-    };
-    let heading = format!("{}COPY", text::pad("NODE", width));
-    draw_list(cluster, frame, area, (heading, &browser.copy_cursor), row);
-}
+const COPY_COLUMNS: &[Column<CopyRow>] = &[
+    column("NODE", 4..=63).cells(|copy, _| Cell::node(&*copy.site.name, Slot::Text)),
+    column("COPY", 4..=23).cells(|copy, _| Cell::dim(copy.status)),
+];
 
-fn draw_directory(directory: &Directory, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
-    let width = usize::from(area.width).saturating_sub(MARKER_WIDTH + 1);
-    let details = |[size, modified, owner, mode]: [&str; 4]| {
-        let essential = format!(" {size:>9}  {modified:<12}");
-        let all = format!("{essential}  {:<11} {mode}", text::truncate(owner, 11));
-        if width >= MIN_NAME_WIDTH + text::width(&all) { all } else { essential }
-    };
-    let headings = details(["SIZE", "MODIFIED", "OWNER", "MODE"]);
-    let name_width = width.saturating_sub(headings.len()).min(MAX_NAME_WIDTH);
+const FILE_COLUMNS: &[Column<VolumeFile>] = &[
+    column("NAME", 24..=80).cells(|file, _| name_cell(file)),
+    column("SIZE", 9..=9).right().cells(|file, _| Cell::text(file.size_text())),
+    column("MODIFIED", 8..=12)
+        .cells(|file, m| Cell::text(file.modified.format_time_or_date(m.now))),
+    column("OWNER", 5..=11).priority(1).cells(|file, _| Cell::text(file.owner())),
+    column("MODE", 4..=4).priority(2).cells(|file, _| Cell::text(format!("{:04o}", file.mode))),
+];
 
-    let cells = |file: &VolumeFile| {
-        let slot = match file.kind {
-            FileKind::Directory => Slot::Info,
-            FileKind::File => Slot::Text,
-            FileKind::Link | FileKind::Special => Slot::Dim,
-        };
-        let name = fit_name(&text::clean(&file.label()), name_width);
-        let modified = file.modified.format_time_or_date(cluster.manager_now());
-        let mode = format!("{:04o}", file.mode);
-        let details = details([&file.size_text(), &modified, &file.owner(), &mode]);
-        vec![
-            Span::styled(text::pad(&name, name_width), cluster.style(slot)),
-            Span::styled(details, cluster.style(Slot::Text)),
-        ]
+fn name_cell(file: &VolumeFile) -> Cell<'_> {
+    let slot = match file.kind {
+        FileKind::Directory => Slot::Info,
+        FileKind::File => Slot::Text,
+        FileKind::Link | FileKind::Special => Slot::Dim,
     };
-    let heading = text::pad("NAME", name_width) + &headings;
-    let row = |index| directory.entry(index).map(cells).unwrap_or_default();
-    draw_list(cluster, frame, area, (heading, &directory.cursor), row);
+    Cell::new(file.label(), slot)
+        .with_short_form(|width| fit_name(&text::clean(&file.label()), width))
 }
 
 /// Cuts the middle of a file's name, because numbered files differ at the end.

@@ -8,8 +8,9 @@ use skep_base::text::{filter::Filter, format_bytes};
 use skep_cluster::volumes::{DirectoryListing, FileStart, MAX_PREVIEW_BYTES, VolumeFile};
 
 use crate::{
-    pane::{list::Cursor, scroll::Scroll, search::PageSearch},
+    pane::{scroll::Scroll, search::PageSearch},
     screen::preview::config::{MAX_LINE_CHARS, previewed_text},
+    table::Table,
 };
 
 /// One copy of the volume.
@@ -26,37 +27,24 @@ pub(super) struct Directory {
     pub listing: DirectoryListing,
     pub filter: Filter,
     /// The indexes of the entries that pass the filter.
-    shown: Vec<usize>,
-    pub cursor: Cursor,
+    pub table: Table<usize>,
 }
 
 impl Directory {
     pub fn new(path: RemotePath, listing: DirectoryListing) -> Self {
         let count = listing.files.len();
-        Self {
-            path,
-            listing,
-            filter: Filter::default(),
-            shown: (0..count).collect(),
-            cursor: Cursor::new(count),
-        }
+        Self { path, listing, filter: Filter::default(), table: Table::of_indexes(0..count) }
     }
 
     pub fn set_filter(&mut self, text: &str) {
         self.filter = Filter::new(text);
         let files = &self.listing.files;
         let passes = |index: &usize| self.filter.passes(std::iter::once(&files[*index].name));
-        self.shown = (0..files.len()).filter(passes).collect();
-        self.cursor = Cursor::new(self.shown.len());
-    }
-
-    /// Returns the entry in row `row` of the filtered list.
-    pub fn entry(&self, row: usize) -> Option<&VolumeFile> {
-        self.listing.files.get(*self.shown.get(row)?)
+        self.table = Table::of_indexes((0..files.len()).filter(passes));
     }
 
     pub fn selected(&self) -> Option<&VolumeFile> {
-        self.entry(self.cursor.index)
+        self.listing.files.get(*self.table.current()?)
     }
 }
 

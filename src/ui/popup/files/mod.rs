@@ -22,7 +22,7 @@ pub(crate) use self::levels::CopyRow;
 use self::levels::{Directory, FilePreview};
 use crate::{
     actions::{ActionKind, KeyContext},
-    pane::{list::Cursor, search::PageSearch},
+    pane::search::PageSearch,
     popup::{
         Help, LinePrompt, Popup,
         behavior::{Placement, PopupBehavior, Reaction, redraw},
@@ -30,7 +30,7 @@ use crate::{
         request::{OperatorRequest, PopupRequest},
     },
     screen::screen_state::ScreenState,
-    table::rows::Navigable,
+    table::{Table, rows::Navigable},
 };
 
 /// The actions that the help lists.
@@ -64,7 +64,7 @@ struct RunningRead {
 pub struct FileBrowser {
     volume: String,
     copies: Vec<CopyRow>,
-    copy_cursor: Cursor,
+    copy_table: Table<usize>,
     /// The open directories of the selected copy, starting with its root.
     directories: Vec<Directory>,
     file: Option<FilePreview>,
@@ -78,7 +78,7 @@ impl FileBrowser {
     pub(crate) fn new(volume: &str, copies: Vec<CopyRow>) -> Self {
         Self {
             volume: volume.to_owned(),
-            copy_cursor: Cursor::new(copies.len()),
+            copy_table: Table::of_indexes(0..copies.len()),
             copies,
             directories: Vec::new(),
             file: None,
@@ -157,7 +157,7 @@ impl FileBrowser {
     }
 
     fn selected_copy(&self) -> Option<&CopyRow> {
-        self.copies.get(self.copy_cursor.index)
+        self.copies.get(self.copy_table.index())
     }
 
     fn read(&self, path: RemotePath, kind: ReadKind) -> Option<VolumeRead> {
@@ -216,8 +216,8 @@ impl FileBrowser {
     fn navigable(&mut self) -> &mut dyn Navigable {
         match (&mut self.file, self.directories.last_mut()) {
             (Some(file), _) => &mut file.scroll,
-            (None, Some(directory)) => &mut directory.cursor,
-            (None, None) => &mut self.copy_cursor,
+            (None, Some(directory)) => &mut directory.table,
+            (None, None) => &mut self.copy_table,
         }
     }
 }

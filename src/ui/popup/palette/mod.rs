@@ -183,7 +183,7 @@ const SHORTCUTS: [(&str, &str); 4] = [
     ("grep ", "search the logs of all services: TEXT"),
     ("drift", "show what changed since a deploy"),
     ("export", "show a stack as a Compose file"),
-    ("changes", "list the changes in Events"),
+    ("changes", "list what has changed, and when"),
 ];
 
 /// Stack subcommands, with their descriptions.
@@ -356,7 +356,10 @@ impl Palette {
                     .map(|(name, description)| suggestion((*name).into(), description, "")),
             );
         }
-        for (name, description) in SHORTCUTS.iter().filter(|(name, _)| name.starts_with(verb)) {
+        // A user who looks for a history may mean the changes rather than the tasks.
+        let is_shortcut =
+            |name: &str| name.starts_with(verb) || name == "changes" && verb.starts_with("hist");
+        for (name, description) in SHORTCUTS.iter().filter(|(name, _)| is_shortcut(name)) {
             results.push(suggestion((*name).into(), description, ""));
         }
         if context == KeyContext::Log {

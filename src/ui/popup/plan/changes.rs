@@ -48,7 +48,7 @@ impl ChangeList<'_, '_> {
         let sheet = &mut *self.sheet;
         match line {
             OutlineLine::Heading(text) => sheet.paragraph(0, text, Slot::Title),
-            OutlineLine::Item(text) => sheet.paragraph(2, text, Slot::Text),
+            OutlineLine::Item(text) => sheet.change(text),
             OutlineLine::Field(label, value) => {
                 sheet.paragraph(0, &format!("{label:<11}{value}"), Slot::Text);
             }

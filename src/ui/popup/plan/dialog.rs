@@ -121,20 +121,24 @@ impl ConfirmDialog<'_> {
     }
 
     /// Distributes the key hints over rows. There is always one, which sets the prompt apart.
+    /// Enter and Esc work in every dialog, so they give way before a second row is taken.
     fn hint_rows(&self, below: ScreenState<'_>) -> Vec<Vec<Hint>> {
-        let mut hints = Vec::new();
+        let hint_width = |(key, label): &Hint| text::width(key) + text::width(label) + 4;
+        let used = |row: &[Hint]| row.iter().map(hint_width).sum::<usize>();
+        let max_width = usize::from(self.width - 1);
+
+        let mut hints = self.keys.clone();
         if let Some(prompt) = self.prompt.filter(|prompt| prompt.requires_typing()) {
             let leave = if below.parent_popup.is_some() { "back" } else { "cancel" };
-            hints.push(("Enter".to_owned(), prompt.verb.to_owned()));
-            hints.push(("Esc".to_owned(), leave.to_owned()));
+            let common = [("Enter", prompt.verb), ("Esc", leave)]
+                .map(|(key, label)| (key.to_owned(), label.to_owned()));
+            if used(&common) + used(&hints) <= max_width {
+                hints.splice(..0, common);
+            }
         }
-        hints.extend(self.keys.iter().cloned());
 
-        let hint_width = |(key, label): &Hint| text::width(key) + text::width(label) + 4;
-        let max_width = usize::from(self.width - 1);
         let mut rows: Vec<Vec<Hint>> = vec![Vec::new()];
         for hint in hints {
-            let used = |row: &[Hint]| row.iter().map(hint_width).sum::<usize>();
             match rows.last_mut() {
                 Some(row) if row.is_empty() || used(row) + hint_width(&hint) <= max_width => {
                     row.push(hint)

@@ -4,9 +4,11 @@ use ratatui::{
     style::Style,
     text::{Line, Span},
 };
+use skep_action::plan::TableLine;
 use skep_config::Slot;
 
 use crate::{
+    popup::plan::table::tone_color,
     state::cluster::Cluster,
     widget::{text, wrap::wrap},
 };
@@ -28,6 +30,24 @@ impl<'c> PlanSheet<'c> {
         let style = self.cluster.style(slot);
         for line in wrap(&text::clean(content), self.width.saturating_sub(indent)) {
             self.lines.push(Line::styled(format!("{:indent$}{line}", ""), style));
+        }
+    }
+
+    /// Adds an indented change, whose new value stands out from the old one.
+    pub(super) fn change(&mut self, content: &str) {
+        let TableLine(parts) = TableLine::of_change(content);
+        if parts.len() == 1 {
+            return self.paragraph(2, content, Slot::Text);
+        }
+
+        let style = |tone| self.cluster.style(tone_color(tone));
+        let mut inner = Self::new(self.cluster, self.width.saturating_sub(2));
+        inner.pieces(&Vec::from_iter(
+            parts.iter().map(|(tone, text)| (text.as_str(), style(*tone))),
+        ));
+        for mut line in inner.lines {
+            line.spans.insert(0, Span::raw("  "));
+            self.lines.push(line);
         }
     }
 

@@ -71,7 +71,7 @@ fn with_short_versions(row: &ServiceRow) -> ServiceRow {
     row
 }
 
-fn tone_color(tone: Tone) -> Slot {
+pub(super) fn tone_color(tone: Tone) -> Slot {
     match tone {
         Tone::Plain => Slot::Text,
         Tone::Dim => Slot::Dim,

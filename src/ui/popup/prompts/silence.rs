@@ -1,4 +1,4 @@
-//! The prompt for the duration and the comment of a new silence.
+//! The prompt that asks for whom and for how long a problem is silenced.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{
@@ -8,64 +8,108 @@ use ratatui::{
 };
 use skep_action::plan::{SilenceError, SilenceRequest};
 use skep_base::text::parse_duration;
-use skep_cluster::SilenceScope;
 use skep_config::Slot;
+use skep_triage::{Problem, Quiet, Severity};
 
 use crate::{
-    pane::{draw_lines, popup},
+    actions::ActionKind,
     popup::{
-        behavior::{PopupBehavior, Reaction, input_spans, key_hints, title},
-        request::OperatorRequest,
+        behavior::{PopupBehavior, Reaction},
+        prompts::text_prompt::TextPrompt,
+        request::{OperatorRequest, PopupRequest},
     },
     screen::screen_state::ScreenState,
     state::cluster::Cluster,
     widget::{line_editor::LineEditor, text},
 };
 
-const WIDTH: u16 = 72;
-const LABEL: &str = " for: ";
-
-/// A one-line prompt for a duration, followed by an optional comment.
 #[derive(Debug)]
 pub struct SilencePrompt {
-    scope: SilenceScope,
+    problem: Box<Problem>,
+    /// Whether the silence is stored in the Swarm, so that it applies to everyone.
+    is_shared: bool,
+    /// A duration. That of a shared silence can be followed by a comment.
     input: LineEditor,
-    error: Option<SilenceError>,
+    error: Option<String>,
 }
 
 impl SilencePrompt {
-    pub fn new(scope: SilenceScope) -> Self {
-        Self { scope, input: LineEditor::prefilled("2h"), error: None }
+    /// Creates the prompt with the answers that `act` stands for.
+    pub fn new(act: ActionKind, problem: Box<Problem>) -> Self {
+        let duration = match act {
+            ActionKind::Silence => "2h",
+            ActionKind::Mute => "1h",
+            _ => "",
+        };
+        let input = LineEditor::prefilled(duration);
+        Self { problem, is_shared: act == ActionKind::Silence, input, error: None }
     }
 
-    fn request(&self, cluster: &Cluster) -> Result<SilenceRequest, SilenceError> {
+    fn own_request(&self, cluster: &Cluster) -> Result<Reaction, String> {
+        let quiet = match self.input.text().trim() {
+            "" => Quiet::Acknowledged,
+            input => {
+                let duration = parse_duration(input).filter(|duration| !duration.is_zero());
+                let duration = duration.ok_or("Enter a duration such as 8h, or nothing.")?;
+                Quiet::Muted(cluster.model.now.saturating_add(duration))
+            }
+        };
+        Ok(Reaction::close_and(PopupRequest::Suppress(self.problem.clone(), quiet)))
+    }
+
+    fn shared_request(&self, cluster: &Cluster) -> Result<Reaction, String> {
+        if self.problem.severity == Severity::Advice {
+            return Err("Advice can't be silenced for everyone.".to_owned());
+        }
         let input = self.input.text().trim();
         let (duration, comment) = input.split_once(' ').unwrap_or((input, ""));
-        let duration = parse_duration(duration).ok_or(SilenceError::Duration)?;
+        let duration =
+            parse_duration(duration).ok_or_else(|| SilenceError::Duration.to_string())?;
+
         let store = cluster.model.live();
-        let now = cluster.manager_now();
-        SilenceRequest::add(
-            self.scope.clone(),
-            duration,
-            (&cluster.settings.user, comment),
-            store,
-            now,
-        )
+        let scope = self.problem.silence_scope(store);
+        let author = (&*cluster.settings.user, comment);
+        let request = SilenceRequest::add(scope, duration, author, store, cluster.manager_now());
+        let request = request.map_err(|error| error.to_string())?;
+        Ok(Reaction::stay_and(OperatorRequest::PlanSilence(request)))
+    }
+
+    fn audience_line(&self, cluster: &Cluster) -> Line<'static> {
+        let choice = |name: &str, is_chosen: bool| {
+            if is_chosen {
+                Span::styled(format!("[{name}]"), cluster.style(Slot::Focus))
+            } else {
+                Span::styled(format!(" {name} "), cluster.style(Slot::Dim))
+            }
+        };
+        let mut line = Line::from(Span::styled(" for whom: ", cluster.style(Slot::Dim)));
+        line.push_span(choice("me", !self.is_shared));
+        if !cluster.is_read_only() {
+            line.push_span(choice("everyone", self.is_shared));
+        }
+        line
     }
 }
 
 impl PopupBehavior for SilencePrompt {
     fn key(&mut self, key: &KeyEvent, below: ScreenState<'_>) -> Reaction {
+        let cluster = below.cluster;
+        self.error = None;
         match key.code {
             KeyCode::Esc => return Reaction::Cancel,
-            KeyCode::Enter => match self.request(below.cluster) {
-                Ok(request) => {
-                    return Reaction::stay_and(OperatorRequest::PlanSilence(request));
+            KeyCode::Tab | KeyCode::BackTab if !cluster.is_read_only() => self.is_shared ^= true,
+            KeyCode::Enter => {
+                let request = if self.is_shared {
+                    self.shared_request(cluster)
+                } else {
+                    self.own_request(cluster)
+                };
+                match request {
+                    Ok(reaction) => return reaction,
+                    Err(error) => self.error = Some(error),
                 }
-                Err(error) => self.error = Some(error),
-            },
-            _ if self.input.handle_key(key) => self.error = None,
-            _ => {}
+            }
+            _ => _ = self.input.handle_key(key),
         }
         Reaction::Stay
     }
@@ -77,21 +121,22 @@ impl PopupBehavior for SilencePrompt {
 
     fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {
         let cluster = below.cluster;
-        let heading = format!("Silence {}", text::clean(&self.scope.describe()));
-        let inner =
-            popup(cluster, frame, WIDTH.min(frame.area().width), 5, title(cluster, &heading));
-        let mut input = vec![Span::styled(LABEL, cluster.style(Slot::Dim))];
-        input.extend(input_spans(
-            cluster,
-            &self.input,
-            inner.width.saturating_sub(LABEL.len() as u16),
-        ));
-        let (message, slot) = match &self.error {
-            Some(error) => (text::clean(&error.to_string()).into_owned(), Slot::Critical),
-            None => ("a duration and an optional comment, such as 2h new kernel".into(), Slot::Dim),
+        let (target, hint, verb) = if self.is_shared {
+            let scope = self.problem.silence_scope(cluster.model.live()).describe();
+            (scope, "a duration and an optional comment, such as 2h new kernel", "show plan")
+        } else {
+            let target = format!("this problem of {}", self.problem.object);
+            (target, "a duration such as 8h, or empty for until the problem changes", "apply")
         };
-        let message = Line::styled(format!(" {message}"), cluster.style(slot));
-        let keys = key_hints(cluster, &[("Enter", "show plan"), ("Esc", "cancel")]);
-        draw_lines(frame, inner, vec![Line::from(input), message, keys]);
+        let prompt = TextPrompt {
+            title: &format!("Silence {}", text::clean(&target)),
+            verb,
+            label: "how long",
+            input: &self.input,
+            hint,
+            error: self.error.clone(),
+            keys: if cluster.is_read_only() { &[] } else { &[("Tab", "for whom")] },
+        };
+        prompt.draw_below(Some(self.audience_line(cluster)), cluster, frame);
     }
 }

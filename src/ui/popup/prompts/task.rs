@@ -3,28 +3,20 @@
 use std::path::Path;
 
 use crossterm::event::{KeyCode, KeyEvent};
-use ratatui::{
-    Frame,
-    layout::Rect,
-    text::{Line, Span},
-};
+use ratatui::{Frame, layout::Rect};
 use skep_action::plan::task::{ReadKind, TaskRequest, VolumeRead};
-use skep_config::Slot;
 
 use crate::{
-    pane::{draw_lines, popup},
     popup::{
-        behavior::{PopupBehavior, Reaction, input_spans, title},
+        behavior::{PopupBehavior, Reaction},
+        prompts::text_prompt::TextPrompt,
         request::OperatorRequest,
         review::OperationReview,
     },
     screen::screen_state::ScreenState,
-    widget::{line_editor::LineEditor, text},
+    widget::line_editor::LineEditor,
 };
 
-const PROMPT_WIDTH: u16 = 72;
-/// The maximum number of rows for an error message.
-const MAX_ERROR_ROWS: usize = 4;
 /// The first word that makes a one-off command bypass the entrypoint.
 const NO_ENTRYPOINT: &str = "--no-entrypoint";
 
@@ -127,43 +119,30 @@ impl PopupBehavior for TaskPrompt {
     }
 
     fn draw(&self, below: ScreenState<'_>, frame: &mut Frame<'_>, _: Rect) {
-        let cluster = below.cluster;
-        let key = cluster.style(Slot::Key);
-        let dim = cluster.style(Slot::Dim);
-        let command_hint = " no shell is involved; for pipes and variables, use sh -c '…'";
-        let (name, label, hint) = match &self.kind {
+        let command_hint = "no shell is involved; for pipes and variables, use sh -c '…'";
+        let (title, label, hint) = match &self.kind {
             TaskPromptKind::Run(service) => {
-                (format!("Run once in {service}"), " command: ", command_hint)
+                (format!("Run once in {service}"), "command", command_hint)
             }
             TaskPromptKind::ExecAll(service) => {
-                (format!("Exec in all tasks of {service}"), " command: ", command_hint)
+                (format!("Exec in all tasks of {service}"), "command", command_hint)
             }
             TaskPromptKind::Copy => {
-                ("Copy files".to_owned(), " paths: ", " TASK:PATH LOCAL, or LOCAL TASK:PATH")
+                ("Copy files".to_owned(), "paths", "TASK:PATH LOCAL, or LOCAL TASK:PATH")
             }
             TaskPromptKind::CopyFromVolume(read) => {
-                (format!("Copy {}", read.location()), " to: ", " a local file or directory")
+                (format!("Copy {}", read.location()), "to", "a local file or directory")
             }
         };
-        let width = PROMPT_WIDTH.min(frame.area().width);
-        let messages: Vec<Line<'_>> = match &self.error {
-            Some(error) => text::wrap_words(&text::clean(error), width.saturating_sub(4).into())
-                .take(MAX_ERROR_ROWS)
-                .map(|line| Line::styled(format!(" {line}"), cluster.style(Slot::Critical)))
-                .collect(),
-            None => vec![Line::styled(hint, dim)],
+        let prompt = TextPrompt {
+            title: &title,
+            verb: "show plan",
+            label,
+            input: &self.input,
+            hint,
+            error: self.error.clone(),
+            keys: &[],
         };
-        let inner = popup(cluster, frame, width, 4 + messages.len() as u16, title(cluster, &name));
-        let mut input = vec![Span::styled(label, dim)];
-        let max_width = inner.width.saturating_sub(label.len() as u16);
-        input.extend(input_spans(cluster, &self.input, max_width));
-        let keys = Line::from(vec![
-            Span::styled(" Enter ", key),
-            Span::styled("show plan  ", dim),
-            Span::styled("Esc ", key),
-            Span::styled("back", dim),
-        ]);
-        let lines = [Line::from(input)].into_iter().chain(messages).chain([keys]);
-        draw_lines(frame, inner, lines.collect());
+        prompt.draw(below.cluster, frame);
     }
 }

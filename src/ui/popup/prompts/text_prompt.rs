@@ -33,6 +33,16 @@ pub struct TextPrompt<'a> {
 
 impl TextPrompt<'_> {
     pub fn draw(&self, cluster: &Cluster, frame: &mut Frame<'_>) {
+        self.draw_below(None, cluster, frame);
+    }
+
+    /// Draws the prompt with a `first_line` above its input.
+    pub fn draw_below(
+        &self,
+        first_line: Option<Line<'_>>,
+        cluster: &Cluster,
+        frame: &mut Frame<'_>,
+    ) {
         let width = WIDTH.min(frame.area().width);
         let (message, slot) = match &self.error {
             Some(error) => (text::clean(error), Slot::Critical),
@@ -42,14 +52,14 @@ impl TextPrompt<'_> {
             .take(MAX_MESSAGE_ROWS)
             .map(|line| Line::styled(format!(" {line}"), cluster.style(slot)))
             .collect();
-        let height = 4 + messages.len() as u16;
+        let height = 4 + u16::from(first_line.is_some()) + messages.len() as u16;
         let inner = popup(cluster, frame, width, height, title(cluster, self.title));
         let label = format!(" {}: ", self.label);
         let max_width = inner.width.saturating_sub(label.len() as u16);
         let mut input = vec![Span::styled(label, cluster.style(Slot::Dim))];
         input.extend(input_spans(cluster, self.input, max_width));
         let keys = [&[("Enter", self.verb)], self.keys, &[("Esc", "cancel")]].concat();
-        let lines = [Line::from(input)].into_iter().chain(messages);
+        let lines = first_line.into_iter().chain([Line::from(input)]).chain(messages);
         draw_lines(frame, inner, lines.chain([key_hints(cluster, &keys)]).collect());
     }
 }

@@ -21,7 +21,7 @@ use crate::{
     state::cluster::Cluster,
     table::{
         Row, Table,
-        columns::{Cell, Column, Key},
+        columns::{Cell, Column, column},
     },
 };
 
@@ -47,75 +47,63 @@ fn ratio_cell((current, total): (usize, usize)) -> Cell<'static> {
     )
 }
 
-const fn column<R>(
-    title: &'static str,
-    (min, max): (usize, usize),
-    drop_priority: u8,
-    align_right: bool,
-    cell: for<'a> fn(&'a R, &'a crate::state::model::Model) -> Cell<'a>,
-) -> Column<R> {
-    // These tables can't be sorted, so the sort key is a constant.
-    Column { title, min, max, drop_priority, align_right, cell, key: |_, _| Key::Number(0) }
-}
-
 const CLUSTERS: &[Column<ClusterRow>] = &[
-    column("", (1, 1), 0, false, |r, _| Cell::new(if r.current { "▸" } else { "" }, Slot::Focus)),
-    column("CLUSTER", (8, 24), 0, false, |r, _| {
-        Cell::name(&*r.name, if r.production { Slot::Banner } else { Slot::Title })
-    }),
-    column("HEALTH", (10, 12), 0, false, |r, _| {
+    column("", 1..=1).cells(|r, _| Cell::new(if r.current { "▸" } else { "" }, Slot::Focus)),
+    column("CLUSTER", 8..=24)
+        .cells(|r, _| Cell::name(&*r.name, if r.production { Slot::Banner } else { Slot::Title })),
+    column("HEALTH", 10..=12).cells(|r, _| {
         let (glyph, label, slot) = health(r.health);
         Cell::new(format!("{glyph} {label}"), slot)
     }),
-    column("NODES", (5, 9), 0, true, |r, _| r.nodes.map_or_else(|| Cell::dim("?"), ratio_cell)),
-    column("SERVICES", (8, 9), 0, true, |r, _| {
-        r.services.map_or_else(|| Cell::dim("?"), ratio_cell)
-    }),
-    column("TASKS", (5, 7), 2, true, |r, _| match r.age {
+    column("NODES", 5..=9).right().cells(|r, _| r.nodes.map_or_else(|| Cell::dim("?"), ratio_cell)),
+    column("SERVICES", 8..=9)
+        .right()
+        .cells(|r, _| r.services.map_or_else(|| Cell::dim("?"), ratio_cell)),
+    column("TASKS", 5..=7).priority(2).right().cells(|r, _| match r.age {
         Some(_) => Cell::text(r.running.map_or("?".into(), |running| running.to_string())),
         None => Cell::dim(""),
     }),
-    column("PROBLEMS", (8, 9), 0, true, |r, _| match (r.critical, r.warnings) {
+    column("PROBLEMS", 8..=9).right().cells(|r, _| match (r.critical, r.warnings) {
         (0, 0) if r.age.is_none() => Cell::dim(""),
         (0, 0) => Cell::dim("·"),
         (0, w) => Cell::new(format!("!{w}"), Slot::Warn),
         (c, 0) => Cell::new(format!("✗{c}"), Slot::Critical),
         (c, w) => Cell::new(format!("✗{c} !{w}"), Slot::Critical),
     }),
-    column("AGE", (3, 4), 0, true, |r, _| match r.health {
+    column("AGE", 3..=4).right().cells(|r, _| match r.health {
         ClusterHealth::Lost | ClusterHealth::Stale => Cell::new(age(r.age), Slot::Critical),
         _ => Cell::dim(age(r.age)),
     }),
-    column("MODE", (4, 7), 3, false, |r, _| match (r.production, r.read_only) {
+    column("MODE", 4..=7).priority(3).cells(|r, _| match (r.production, r.read_only) {
         (true, true) => Cell::new("PROD RO", Slot::Info),
         (true, false) => Cell::new("PROD RW", Slot::Warn),
         (false, true) => Cell::new("RO", Slot::Info),
         (false, false) => Cell::dim("RW"),
     }),
-    column("MANAGER", (6, 16), 4, false, |r, _| Cell::node(&*r.manager, Slot::Text)),
-    column("TOP PROBLEM", (16, 200), 1, false, |r, _| Cell::new(&*r.worst, health(r.health).2)),
+    column("MANAGER", 6..=16).priority(4).cells(|r, _| Cell::node(&*r.manager, Slot::Text)),
+    column("TOP PROBLEM", 16..=200)
+        .priority(1)
+        .cells(|r, _| Cell::new(&*r.worst, health(r.health).2)),
 ];
 
 const MANAGERS: &[Column<ManagerRow>] = &[
-    column("ENDPOINT", (24, 46), 0, false, |r, _| Cell::text(&*r.endpoint)),
-    column("NODE", (5, 16), 1, false, |r, _| Cell::node(&*r.node, Slot::Text)),
-    column("STATE", (6, 14), 0, false, |r, _| Cell::new(r.state, r.slot)),
-    column("RTT", (3, 8), 2, true, |r, _| Cell::dim(&*r.round_trip)),
-    column("TRANSPORT", (14, 40), 3, false, |r, _| {
+    column("ENDPOINT", 24..=46).cells(|r, _| Cell::text(&*r.endpoint)),
+    column("NODE", 5..=16).priority(1).cells(|r, _| Cell::node(&*r.node, Slot::Text)),
+    column("STATE", 6..=14).cells(|r, _| Cell::new(r.state, r.slot)),
+    column("RTT", 3..=8).priority(2).right().cells(|r, _| Cell::dim(&*r.round_trip)),
+    column("TRANSPORT", 14..=40).priority(3).cells(|r, _| {
         let is_safe = r.transport.is_none_or(Transport::is_secure);
         let label = r.transport.map_or(String::new(), |transport| transport.to_string());
         Cell::new(label, if is_safe { Slot::Dim } else { Slot::Warn })
     }),
-    column("REASON", (24, 300), 0, false, |r, _| Cell::new(&*r.note, r.slot)),
+    column("REASON", 24..=300).cells(|r, _| Cell::new(&*r.note, r.slot)),
 ];
 
 const PROBLEMS: &[Column<ClusterProblem>] = &[
-    column("", (1, 1), 0, false, |r, _| {
-        Cell::new(format::glyph(r.severity), format::slot(r.severity))
-    }),
-    column("CLUSTER", (6, 20), 0, false, |r, _| Cell::name(&*r.name, Slot::Title)),
-    column("SINCE", (4, 8), 1, true, |r, _| Cell::dim(r.since.clone())),
-    column("PROBLEM", (20, 300), 0, false, |r, m| {
+    column("", 1..=1).cells(|r, _| Cell::new(format::glyph(r.severity), format::slot(r.severity))),
+    column("CLUSTER", 6..=20).cells(|r, _| Cell::name(&*r.name, Slot::Title)),
+    column("SINCE", 4..=8).priority(1).right().cells(|r, _| Cell::dim(r.since.clone())),
+    column("PROBLEM", 20..=300).cells(|r, m| {
         let cell = Cell::text(&*r.message);
         if r.brief.is_empty() {
             return cell;
@@ -127,10 +115,10 @@ const PROBLEMS: &[Column<ClusterProblem>] = &[
 ];
 
 const EVENTS: &[Column<ClusterEvent>] = &[
-    column("TIME", (8, 12), 0, false, |r, m| Cell::dim(r.at.format_time_or_date(m.now))),
-    column("CLUSTER", (6, 20), 0, false, |r, _| Cell::name(&*r.name, Slot::Title)),
-    column("NAME", (8, 28), 0, false, |r, _| Cell::name(&*r.object, Slot::Text)),
-    column("EVENT", (10, 300), 0, false, |r, _| {
+    column("TIME", 8..=12).cells(|r, m| Cell::dim(r.at.format_time_or_date(m.now))),
+    column("CLUSTER", 6..=20).cells(|r, _| Cell::name(&*r.name, Slot::Title)),
+    column("NAME", 8..=28).cells(|r, _| Cell::name(&*r.object, Slot::Text)),
+    column("EVENT", 10..=300).cells(|r, _| {
         let slot = match r.gravity {
             EntryLevel::Quiet => Slot::Dim,
             EntryLevel::Note => Slot::Info,
@@ -190,7 +178,7 @@ pub(crate) fn draw(screen: &Clusters, cluster: &Cluster, frame: &mut Frame<'_>, 
             focus == ClustersPane::Problems,
             title,
             if all_healthy {
-                "· no problems in any cluster"
+                "no problems in any cluster"
             } else {
                 "no problems in the available data"
             },

@@ -7,7 +7,7 @@ use skep_config::Slot;
 
 use crate::{
     screen::{
-        containers::Condition,
+        containers,
         describe::{PageBuilder, join_strings, json_duration, json_str},
     },
     widget::text,
@@ -44,7 +44,7 @@ impl PageBuilder<'_> {
     fn container_summary(&mut self, node: &NodeId, container: &Container) {
         let store = self.cluster.model.store();
         let membership = store.membership(container, node);
-        let status = Condition::classify(container, &membership, store);
+        let status = containers::health(container, &membership, store);
         self.field("name", &container.name);
         let (description, slot) = match &membership {
             Membership::Task(id) => {

@@ -14,6 +14,7 @@ use skep_cluster::{
     usage::{Measurement, Metric, Sample},
 };
 use skep_config::Slot;
+use skep_session::OtherUsage;
 
 use crate::{
     names::{NameKind, order::natural_cmp},
@@ -147,7 +148,9 @@ impl PageBuilder<'_> {
     /// Returns a row for each running container outside Swarm, and one for the rest of the host.
     fn rows_outside_swarm(&self, node: &Node) -> Vec<NamedRow> {
         let model = &self.cluster.model;
-        let Some(containers) = model.other_containers.on(&node.id, model.now) else {
+        let Some(OtherUsage { containers, processes }) =
+            model.other_containers.on(&node.id, model.now)
+        else {
             return Vec::new();
         };
         let row = |name: &str, detail: &str, usage| NamedRow {
@@ -187,7 +190,10 @@ impl PageBuilder<'_> {
             .with(Metric::Cpu, rest(Metric::Cpu))
             .with(Metric::Memory, rest(Metric::Memory));
         if usage != Sample::default() {
-            rows.push(row("Outside Docker", "the host's other processes", usage));
+            let busiest = processes.iter().map(|(name, percent)| format!("{name} {percent}%"));
+            let busiest = Vec::from_iter(busiest).join(", ");
+            let detail = if busiest.is_empty() { "the host's other processes" } else { &busiest };
+            rows.push(row("Outside Docker", detail, usage));
         }
         rows
     }
@@ -211,7 +217,7 @@ impl PageBuilder<'_> {
             let age = self.cluster.model.age(task.since);
             let slot = tasks::slot(task, store);
             NamedRow {
-                glyph: tasks::glyph(task, store),
+                glyph: tasks::health(task, store).glyph_and_color().0,
                 slot: if slot == Slot::Ok { Slot::Dim } else { slot },
                 name: self.cluster.model.names.unique_part(&text::clean(&name)).to_owned(),
                 detail: format!("{} {age:>4}  {}", tasks::state_label(task, store), task.reason()),

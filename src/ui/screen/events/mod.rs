@@ -1,11 +1,9 @@
 //! The Events screen, which shows engine events and the task transitions that skep derives.
 
 pub(crate) mod filter;
+mod fold;
 
-use std::{
-    collections::{HashMap, HashSet},
-    time::Duration,
-};
+use std::{collections::HashSet, time::Duration};
 
 use ratatui::{
     Frame,
@@ -14,8 +12,7 @@ use ratatui::{
 };
 use skep_base::text::format_age;
 use skep_cluster::{
-    Consequence, Entry, EntryLevel, Period, Store, Subject, TaskState, Timestamp, failures,
-    task_reason,
+    Consequence, Entry, EntryLevel, Period, Store, Subject, TaskState, failures, task_reason,
 };
 use skep_config::Slot;
 
@@ -25,12 +22,15 @@ use crate::{
     pane::{draw_border, draw_empty, draw_rows, paused_badge, title},
     screen::{
         Count, Cx, Handled, Screen,
-        events::filter::{EventFilter, MinSeverity},
+        events::{
+            filter::{EventFilter, MinSeverity},
+            fold::{EventRow, Fold, fold},
+        },
     },
-    state::{cluster::Cluster, trend},
+    state::{cluster::Cluster, model::Model, trend},
     table::{
-        Row, Table,
-        columns::{Cell, Column, Key},
+        Table,
+        columns::{Cell, Column, column},
         rows::Rows,
     },
     widget::{sparkline, text},
@@ -49,55 +49,30 @@ pub fn search_texts(entry: &Entry) -> [&str; 4] {
     [&entry.kind, &entry.name, &entry.text, entry.who.as_deref().unwrap_or_default()]
 }
 
-const COLUMNS: &[Column<Entry>] = &[
-    Column {
-        title: "TIME",
-        min: 8,
-        max: 12,
-        drop_priority: 0,
-        align_right: false,
-        cell: |e, c| Cell::dim(e.at.format_time_or_date(c.now)),
-        key: |e, _| Key::Number(e.at.nanos()),
-    },
-    Column {
-        title: "KIND",
-        min: 4,
-        max: 8,
-        drop_priority: 4,
-        align_right: false,
-        cell: |e, _| Cell::dim(&*e.kind),
-        key: |e, _| Key::text(&*e.kind),
-    },
-    Column {
-        title: "NAME",
-        min: 8,
-        max: 32,
-        drop_priority: 0,
-        align_right: false,
-        cell: |e, c| Cell::name(c.names.unique_part(&e.name), Slot::Text),
-        key: |e, _| Key::text(&*e.name),
-    },
-    Column {
-        title: "EVENT",
-        // This fits a change such as `availability active → drain`.
-        min: 28,
-        max: 300,
-        drop_priority: 0,
-        align_right: false,
-        cell: |e, c| {
-            let description = c.names.in_message(&text::clean(&e.description()));
-            match c.consequences.get(&e.seq) {
-                Some(effect) => Cell::new(
-                    format!("{description} ⇒ {}", describe_consequence(e, effect)),
-                    Slot::Warn,
-                ),
-                None => Cell::new(description, slot(e))
-                    .with_short_form(move |width| short_description(e, &c.names, width)),
-            }
-        },
-        key: |e, _| Key::text(&*e.text),
-    },
+const COLUMNS: &[Column<EventRow>] = &[
+    column("TIME", 8..=12).cells(|r, m| Cell::dim(r.entry.at.format_time_or_date(m.now))),
+    column("KIND", 4..=8).priority(4).cells(|r, _| Cell::dim(&*r.entry.kind)),
+    column("NAME", 8..=32).cells(|r, m| Cell::name(m.names.unique_part(&r.entry.name), Slot::Text)),
+    column("", 2..=5).priority(1).right().cells(|r, _| match r.fold {
+        Fold::Repeats(count @ 2..) => Cell::new(format!("{count}×"), Slot::Info),
+        Fold::Deploy(count @ 1..) => Cell::new(format!("+{count}"), Slot::Info),
+        _ => Cell::dim(""),
+    }),
+    // The minimum fits a change such as `availability active → drain`.
+    column("EVENT", 28..=300).cells(|r, m| description_cell(&r.entry, m)),
 ];
+
+fn description_cell<'a>(entry: &'a Entry, model: &'a Model) -> Cell<'a> {
+    let description = model.names.in_message(&text::clean(&entry.description()));
+    match model.consequences.get(&entry.seq) {
+        Some(effect) => Cell::new(
+            format!("{description} ⇒ {}", describe_consequence(entry, effect)),
+            Slot::Warn,
+        ),
+        None => Cell::new(description, slot(entry))
+            .with_short_form(move |width| short_description(entry, &model.names, width)),
+    }
+}
 
 /// Shortens an entry's description to `width` without losing its author or a task's reason.
 fn short_description(entry: &Entry, names: &Names, width: usize) -> String {
@@ -161,32 +136,17 @@ fn subject_of(entry: &Entry, cluster: &Cluster) -> Subject {
     }
 }
 
-/// Identifies a journal entry by timestamp and sequence number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EventRow(pub (Timestamp, u64));
-
-impl Row for EventRow {
-    type Id = (Timestamp, u64);
-    fn id(&self) -> Self::Id {
-        self.0
-    }
-}
-
 /// The state of the Events screen.
 pub struct Events {
     pub(crate) table: Table<EventRow>,
     filter: EventFilter,
-    /// The rows that stand for several consecutive gaps, by sequence number.
-    joined_gaps: HashMap<u64, Entry>,
+    /// The number of events that the rows stand for.
+    listed: usize,
 }
 
 impl Default for Events {
     fn default() -> Self {
-        Self {
-            table: Table::newest_last(),
-            filter: EventFilter::default(),
-            joined_gaps: HashMap::new(),
-        }
+        Self { table: Table::newest_last(), filter: EventFilter::default(), listed: 0 }
     }
 }
 
@@ -199,8 +159,13 @@ impl Events {
     }
 
     /// Returns the entry under the cursor.
-    pub fn entry<'c>(&self, cluster: &'c Cluster) -> Option<&'c Entry> {
-        cluster.model.store().journal().get(self.table.current()?.0)
+    pub fn entry(&self) -> Option<&Entry> {
+        self.table.current().map(|row| &row.entry)
+    }
+
+    /// Returns true if the row under the cursor stands for several entries, which Enter lists.
+    fn can_unfold(&self) -> bool {
+        self.table.current().is_some_and(|row| row.event_count() > 1)
     }
 }
 
@@ -215,7 +180,7 @@ impl Screen for Events {
         let journal = model.store().journal();
         let text = &self.table.filter;
         // Rebuild when the oldest row ages out of the period, even if the journal is unchanged.
-        let oldest = self.table.rows().first().and_then(|row| journal.get(row.0));
+        let oldest = self.table.rows().first().map(|row| &row.entry);
         let has_expired_rows =
             oldest.is_some_and(|entry| !self.filter.is_in_period(entry, model.now));
         if !has_expired_rows && self.table.is_fresh(model.journal_cache_key(), now) {
@@ -232,16 +197,10 @@ impl Screen for Events {
             .filter(|e| self.filter.passes(e, model.now))
             .filter(|e| text.passes(search_texts(e).into_iter()))
             .collect();
-        // Each run of skep on a quiet cluster leaves a gap, and nothing else.
-        self.joined_gaps.clear();
-        let mut rows = Vec::new();
-        for run in entries.chunk_by(|earlier, later| earlier.is_gap() && later.is_gap()) {
-            if let [first, .., last] = run {
-                self.joined_gaps.insert(last.seq, model.store().join_gaps(first, last));
-            }
-            rows.extend(run.last().map(|entry| EventRow(entry.key())));
-        }
-        let total = journal.iter().len() - hidden.len() - (entries.len() - rows.len());
+        // A search and the view of a single object list every entry.
+        let rows = fold(&entries, model.store(), text.is_empty() && self.filter.object.is_none());
+        self.listed = rows.iter().map(EventRow::event_count).sum();
+        let total = journal.iter().len() - hidden.len() - (entries.len() - self.listed);
         self.table.set_rows(rows, total, model.journal_cache_key(), now);
     }
 
@@ -252,9 +211,9 @@ impl Screen for Events {
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = cx.cluster;
         let table = &self.table;
-        let mut heading = title(cluster, "Events", table.rows().len(), table.total, &table.filter);
+        let mut heading = title(cluster, "Events", self.listed, table.total, &table.filter);
         if table.filter.is_empty() && !self.filter.is_empty() {
-            let count = format!(" {}/{} ", table.rows().len(), table.total);
+            let count = format!(" {}/{} ", self.listed, table.total);
             heading.spans[1] = Span::styled(count, cluster.style(Slot::Dim));
         }
         heading.extend(paused_badge(cluster, table.rows_since_pause()));
@@ -288,11 +247,7 @@ impl Screen for Events {
             }
             return draw_empty(cluster, frame, inner, hidden, empty_message);
         }
-        let journal = cluster.model.store().journal();
-        draw_rows(cluster, frame, inner, (table, COLUMNS, cx.focused), |row| {
-            let (_, seq) = row.0;
-            self.joined_gaps.get(&seq).or_else(|| journal.get(row.0))
-        });
+        draw_rows(cluster, frame, inner, (table, COLUMNS, cx.focused), Some);
     }
 
     fn rows(&self) -> Option<&dyn Rows> {
@@ -308,11 +263,14 @@ impl Screen for Events {
     }
 
     fn subject(&self, cluster: &Cluster) -> Option<Subject> {
-        self.entry(cluster).map(|entry| subject_of(entry, cluster))
+        self.entry().map(|entry| subject_of(entry, cluster))
     }
 
     fn handle_action(&mut self, act: ActionKind, cluster: &mut Cluster) -> Handled {
-        let entry = self.entry(cluster);
+        let entry = self.entry().cloned();
+        let entry = entry.as_ref();
+        let act =
+            if act == ActionKind::Enter && self.can_unfold() { ActionKind::OnlyTask } else { act };
         match act {
             ActionKind::OnlyTask => {
                 let filter_target = |subject: &_| match subject {
@@ -354,6 +312,9 @@ impl Screen for Events {
     }
 
     fn footer_label(&self, act: ActionKind) -> Option<&'static str> {
+        if act == ActionKind::Enter {
+            return self.can_unfold().then_some("unfold");
+        }
         (act == ActionKind::OnlySeverity).then_some(match self.filter.min_severity {
             MinSeverity::All => "changes only",
             MinSeverity::Changes => "failures only",

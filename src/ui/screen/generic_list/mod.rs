@@ -4,22 +4,20 @@ pub(crate) mod secrets_and_configs;
 
 use std::{borrow::Cow, collections::HashSet, time::Duration};
 
-use ratatui::{Frame, layout::Rect, text::Line};
-use skep_cluster::{DataKind, StatePart, Store, Subject, Timestamp};
+use ratatui::{Frame, layout::Rect};
+use skep_cluster::{DataKind, NodeId, StatePart, Store, Subject, Timestamp};
 use skep_config::Slot;
 
 use crate::{
-    actions::ActionKind,
-    pane::{draw_border, draw_empty, draw_notes, title, unavailable_message},
+    pane::{list::ListPane, unavailable_message},
     screen::{
-        Count, Cx, Handled, Screen,
+        Count, Cx, Screen,
         usage::columns::{draw_rows_with_usage, sampled_rows},
     },
     state::{cluster::Cluster, model::Model},
     table::{
         Row, Sorting, Table,
         columns::{Cell, Column},
-        order::sort,
         rows::Rows,
     },
 };
@@ -50,17 +48,6 @@ pub(crate) trait ListKind {
 
     const COLUMNS: &'static [Column<Self::Row>];
 
-    /// The index of the column that the list is sorted by at first.
-    const INITIAL_SORT: usize = 0;
-
-    /// See [`Screen::footer`].
-    const FOOTER: Option<&'static [(ActionKind, &'static str)]> = None;
-
-    /// Handles an action on the selected row.
-    fn handle_action(_: ActionKind, _: &Self::Row) -> Handled {
-        Handled::No
-    }
-
     /// Returns the column titles.
     fn titles() -> Vec<&'static str> {
         Self::COLUMNS.iter().map(|column| column.title).collect()
@@ -74,10 +61,9 @@ pub(crate) trait ListKind {
         Vec::new()
     }
 
-    /// Draws details of the selected row at the bottom of `area`, and returns the area that remains
-    /// for the list.
-    fn draw_details(_: Cx<'_>, _: &Table<Self::Row>, _: &mut Frame<'_>, area: Rect) -> Rect {
-        area
+    /// Returns the rows that belong to one node, sorted by name.
+    fn rows_on(_node: &NodeId, cluster: &Cluster) -> Vec<Self::Row> {
+        Self::rows(cluster)
     }
 
     /// Counts the objects without building rows.
@@ -103,14 +89,13 @@ impl<K: ListKind> Default for List<K> {
     fn default() -> Self {
         let mut table = Table::with_sorting(Sorting::By(K::titles));
         table.can_be_marked = true;
-        table.sort = K::INITIAL_SORT;
         Self { table, last_build: None, note_count: 0 }
     }
 }
 
 impl<K: ListKind> Screen for List<K> {
     fn refresh(&mut self, cx: Cx<'_>) {
-        self.note_count = K::notes(cx.cluster).len();
+        self.note_count = if cx.node().is_some() { 0 } else { K::notes(cx.cluster).len() };
         let model = &cx.cluster.model;
         let now = cx.cluster.now();
         let version = model.cache_key(K::SOURCE_KINDS);
@@ -125,15 +110,14 @@ impl<K: ListKind> Screen for List<K> {
         {
             return;
         }
-        let all_rows = K::rows(cx.cluster);
-        let table = &mut self.table;
-        let is_match = |row: &&K::Row| {
-            table.filter.is_empty()
-                || table.filter.passes(K::search_texts(row, model).iter().map(|text| &**text))
+        let all_rows = match cx.node() {
+            Some(node) => K::rows_on(node, cx.cluster),
+            None => K::rows(cx.cluster),
         };
-        let matching: Vec<&K::Row> = all_rows.iter().filter(is_match).collect();
-        let key = K::COLUMNS[table.sort].key;
-        let sorted = sort(&matching, table.reverse, |_| false, |row| key(row, model));
+        let table = &mut self.table;
+        let sorted = table.arrange(all_rows.iter(), K::COLUMNS, model, |row| {
+            table.filter.passes(K::search_texts(row, model).into_iter())
+        });
         let rows = table.sorted_by_label(sorted.into_iter().cloned().collect(), model.store());
         table.set_rows(rows, all_rows.len(), version, now);
         self.last_build = Some((version, now));
@@ -146,42 +130,29 @@ impl<K: ListKind> Screen for List<K> {
     fn draw(&self, cx: Cx<'_>, frame: &mut Frame<'_>, area: Rect) {
         let cluster = cx.cluster;
         let table = &self.table;
-        let mut heading = title(cluster, K::TITLE, table.rows().len(), table.total, &table.filter);
         let is_listed = cluster.model.store().has_list(K::PART);
-        if !is_listed && table.total == 0 {
-            heading = Line::styled(format!(" {} ? ", K::TITLE), cluster.style(Slot::Title));
+        let empty_message = match unavailable_message(cluster, K::PART) {
+            Some(unknown) => unknown,
+            None if !is_listed => format!("loading {}…", K::TITLE.to_lowercase()),
+            None if cx.node().is_some() => "none on this node".to_owned(),
+            None => K::EMPTY_MESSAGE.to_owned(),
+        };
+        let pane = ListPane {
+            name: &cx.title_on_node(K::TITLE, area),
+            is_unknown: !is_listed && table.total == 0,
+            empty_message: &empty_message,
+            search_fields: K::SEARCH_FIELDS,
+            notes: &if cx.node().is_some() { Vec::new() } else { K::notes(cluster) },
+            ..ListPane::default()
+        };
+        if let Some(inner) = pane.draw(table, cx, frame, area) {
+            draw_rows_with_usage(cx, frame, inner, (table, K::COLUMNS), Some);
         }
-        let area = K::draw_details(cx, table, frame, area);
-        let inner = draw_border(cluster, frame, area, heading, cx.focused);
-        let inner = draw_notes(cluster, frame, inner, &K::notes(cluster));
-        if table.rows().is_empty() {
-            let empty_message = match unavailable_message(cluster, K::PART) {
-                Some(unknown) => unknown,
-                None if !is_listed => format!("loading {}…", K::TITLE.to_lowercase()),
-                None => K::EMPTY_MESSAGE.to_owned(),
-            };
-            return draw_empty(
-                cluster,
-                frame,
-                inner,
-                table.hidden_rows(&K::TITLE.to_lowercase(), K::SEARCH_FIELDS),
-                &empty_message,
-            );
-        }
-        draw_rows_with_usage(cx, frame, inner, (table, K::COLUMNS), Some);
     }
 
     fn content_height(&self) -> usize {
         // The notes get at most half of the pane.
         self.table.rows().len().max(self.note_count) + self.note_count
-    }
-
-    fn footer(&self) -> Option<&'static [(ActionKind, &'static str)]> {
-        K::FOOTER
-    }
-
-    fn handle_action(&mut self, act: ActionKind, _: &mut Cluster) -> Handled {
-        self.table.current().map_or(Handled::No, |row| K::handle_action(act, row))
     }
 
     fn sampled_subjects(&self, cx: Cx<'_>) -> Vec<Subject> {
@@ -230,16 +201,4 @@ pub(crate) fn usage_cell(count: usize, store: &Store) -> Cell<'static> {
         0 => Cell::dim("?"),
         _ => Cell::text(count.to_string()),
     }
-}
-
-/// A shorthand constructor for [`Column`].
-pub(crate) const fn column<R>(
-    title: &'static str,
-    (min, max): (usize, usize),
-    drop_priority: u8,
-    align_right: bool,
-    cell: for<'a> fn(&'a R, &'a Model) -> Cell<'a>,
-    key: for<'a> fn(&'a R, &'a Model) -> crate::table::columns::Key<'a>,
-) -> Column<R> {
-    Column { title, min, max, drop_priority, align_right, cell, key }
 }

@@ -11,14 +11,11 @@ use skep_config::Slot;
 
 use crate::{
     names::order::natural_cmp,
-    screen::{
-        generic_list::{column, usage_cell},
-        networks::pairs,
-    },
+    screen::{generic_list::usage_cell, networks::pairs},
     state::{column_layout::label_value, model::Model},
     table::{
         Row,
-        columns::{Cell, Column, Key},
+        columns::{Cell, Column, Key, column},
     },
 };
 
@@ -94,47 +91,23 @@ impl From<&Config> for SecretOrConfig {
 /// The searchable fields, as listed when a filter matches nothing.
 pub(crate) const SEARCH_FIELDS: &str = "name, ID, labels, services, unused";
 
-pub(crate) const NAME: Column<SecretOrConfig> = column(
-    "NAME",
-    (32, 48),
-    0,
-    false,
-    |r, _| Cell::name(&*r.name, Slot::Text),
-    |_, _| Key::Position,
-);
+pub(crate) const NAME: Column<SecretOrConfig> =
+    column("NAME", 32..=48).cells(|r, _| Cell::name(&*r.name, Slot::Text));
 
-pub(crate) const SERVICES: Column<SecretOrConfig> = column(
-    "SERVICES",
-    (8, 9),
-    0,
-    true,
-    |r, c| usage_cell(r.services, c.store()),
-    |r, _| Key::Number(-(r.services as i64)),
-);
+pub(crate) const SERVICES: Column<SecretOrConfig> = column("SERVICES", 8..=9)
+    .right()
+    .sorted(|r, c| usage_cell(r.services, c.store()), |r, _| Key::Largest(r.services as i64));
 
-pub(crate) const SIZE: Column<SecretOrConfig> = column(
-    "SIZE",
-    (4, 9),
-    1,
-    true,
-    |r, _| Cell::dim(format_bytes(r.size)),
-    |r, _| Key::Number(-(r.size as i64)),
-);
+pub(crate) const SIZE: Column<SecretOrConfig> = column("SIZE", 4..=9)
+    .priority(1)
+    .right()
+    .sorted(|r, _| Cell::dim(format_bytes(r.size)), |r, _| Key::Largest(r.size as i64));
 
-pub(crate) const AGE: Column<SecretOrConfig> = column(
-    "AGE",
-    (3, 4),
-    0,
-    true,
-    |r, m| Cell::dim(m.age(r.created)),
-    |r, _| Key::newest_first(r.created),
-);
+pub(crate) const AGE: Column<SecretOrConfig> = column("AGE", 3..=4)
+    .right()
+    .sorted(|r, m| Cell::dim(m.age(r.created)), |r, _| Key::newest_first(r.created));
 
-pub(crate) const FAMILY: Column<SecretOrConfig> = column(
-    "VERSIONS",
-    (6, 24),
-    3,
-    false,
+pub(crate) const FAMILY: Column<SecretOrConfig> = column("VERSIONS", 6..=24).priority(3).sorted(
     |r, _| match r.other_versions {
         0 => Cell::dim(""),
         n => Cell::dim(format!("{} +{n}", r.base_name())).with_short_form(move |_| format!("+{n}")),
@@ -142,23 +115,14 @@ pub(crate) const FAMILY: Column<SecretOrConfig> = column(
     |r, _| Key::text(r.base_name()),
 );
 
-pub(crate) const STACK: Column<SecretOrConfig> = column(
-    "STACK",
-    (5, 20),
-    5,
-    false,
+pub(crate) const STACK: Column<SecretOrConfig> = column("STACK", 5..=20).priority(5).sorted(
     |r, _| Cell::dim(r.stack.as_deref().unwrap_or_default()),
     |r, _| Key::text(r.stack.as_deref().unwrap_or_default()),
 );
 
-pub(crate) const LABELS: Column<SecretOrConfig> = column(
-    "LABELS",
-    (16, 60),
-    4,
-    false,
-    |r, _| Cell::dim(user_labels(r)),
-    |r, _| Key::text(user_labels(r)),
-);
+pub(crate) const LABELS: Column<SecretOrConfig> = column("LABELS", 16..=60)
+    .priority(4)
+    .sorted(|r, _| Cell::dim(user_labels(r)), |r, _| Key::text(user_labels(r)));
 
 /// Formats the labels as `key=value`, omitting those added by a deploy or a rotation.
 fn user_labels(row: &SecretOrConfig) -> String {

@@ -358,6 +358,12 @@ impl Screen for Map {
         }
     }
 
+    fn select(&mut self, subject: &Subject, _: &Cluster) {
+        if let Subject::Node(id) = subject {
+            self.table.select(id.clone());
+        }
+    }
+
     fn action_targets(&self, cluster: &Cluster) -> Vec<Subject> {
         match self.task {
             Some(_) => self.subject(cluster).into_iter().collect(),

@@ -5,31 +5,29 @@ use skep_cluster::Node;
 
 use crate::{
     state::{cluster::Cluster, model::Model, node_shares::NodeShares, sampling::is_small_swarm},
-    table::columns::{Cell, Column, Key},
+    table::columns::{Cell, Column, Key, column},
     widget::{meter, text},
 };
 
 pub(crate) const CPU: Column<Node> =
-    column("CPU", |n, m| cell(shares(n, m).cpu), |n, m| key(shares(n, m).cpu));
-pub(crate) const MEMORY: Column<Node> =
-    column("MEM", |n, m| cell(shares(n, m).memory), |n, m| key(shares(n, m).memory));
-pub(crate) const DISK: Column<Node> =
-    column("DISK", |n, m| cell(shares(n, m).disk), |n, m| key(shares(n, m).disk));
+    meter_column("CPU", |n, m| cell(shares(n, m).cpu), |n, m| Key::largest_first(shares(n, m).cpu));
+pub(crate) const MEMORY: Column<Node> = meter_column(
+    "MEM",
+    |n, m| cell(shares(n, m).memory),
+    |n, m| Key::largest_first(shares(n, m).memory),
+);
+pub(crate) const DISK: Column<Node> = meter_column(
+    "DISK",
+    |n, m| cell(shares(n, m).disk),
+    |n, m| Key::largest_first(shares(n, m).disk),
+);
 
-const fn column(
+const fn meter_column(
     title: &'static str,
     cell: for<'a> fn(&'a Node, &'a Model) -> Cell<'a>,
     key: for<'a> fn(&'a Node, &'a Model) -> Key<'a>,
 ) -> Column<Node> {
-    Column {
-        title,
-        min: meter::PERCENT_WIDTH + 1,
-        max: 24,
-        drop_priority: 1,
-        align_right: false,
-        cell,
-        key,
-    }
+    column(title, meter::PERCENT_WIDTH + 1..=24).priority(1).sorted(cell, key)
 }
 
 pub(crate) fn is_meter(column: &Column<Node>) -> bool {
@@ -42,10 +40,6 @@ fn shares(node: &Node, model: &Model) -> NodeShares {
 
 fn cell(share: Option<f64>) -> Cell<'static> {
     share.map_or(Cell::routine("?"), Cell::meter)
-}
-
-fn key(share: Option<f64>) -> Key<'static> {
-    Key::Number(share.map_or(1, |share| (share * -1e4) as i64))
 }
 
 /// Returns true if the Overview's pane has meters. They read every node, so they need a small Swarm

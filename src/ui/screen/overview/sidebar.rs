@@ -19,6 +19,7 @@ use crate::{
     pane::{draw_border, draw_lines},
     screen::{overview::MAX_SIDEBAR_LINES, problems::format},
     state::cluster::Cluster,
+    table::health::Health,
     widget::{history, text},
 };
 
@@ -34,7 +35,7 @@ const SPARKLINE_WIDTHS: std::ops::RangeInclusive<usize> = 5..=15;
 
 /// Returns true if there is anything to chart. An unattended Overview charts nothing, so that it
 /// costs no requests and no terminal output.
-pub(super) fn has_charts(cluster: &Cluster) -> bool {
+pub(crate) fn has_charts(cluster: &Cluster) -> bool {
     let model = &cluster.model;
     let has_data = model.store().has_cluster_usage() || !model.traffic.is_empty();
     has_data && model.store().services().len() > 0 && !cluster.sampling.is_idle(cluster.now())
@@ -118,11 +119,11 @@ pub(super) fn draw_sites(
 
 fn site_glyph(state: SiteState) -> (&'static str, Slot) {
     match state {
-        SiteState::Down | SiteState::Failing => ("✗", Slot::Critical),
-        SiteState::Slow => ("!", Slot::Warn),
-        SiteState::Recovering => ("◐", Slot::Busy),
-        SiteState::Untested => ("?", Slot::Dim),
-        SiteState::Responds | SiteState::Ok => ("●", Slot::Ok),
+        SiteState::Down | SiteState::Failing => Health::Down.glyph_and_color(),
+        SiteState::Slow => Health::Degraded.glyph_and_color(),
+        SiteState::Recovering => Health::Changing.glyph_and_color(),
+        SiteState::Untested => Health::Unknown.glyph_and_color(),
+        SiteState::Responds | SiteState::Ok => Health::Healthy.glyph_and_color(),
     }
 }
 

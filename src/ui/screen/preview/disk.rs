@@ -46,6 +46,11 @@ impl DiskTab {
         {
             storage.disk_measurements.remove(node);
         }
+        Self::idle(node)
+    }
+
+    /// Creates a tab that shows the last measurement, whatever its age.
+    pub fn idle(node: &NodeId) -> Self {
         Self { node: node.clone(), requests: None, is_canceled: false }
     }
 

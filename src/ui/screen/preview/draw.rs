@@ -16,6 +16,7 @@ use crate::{
         describe::{brief, summary},
         logs,
         preview::{Preview, Tab, layout::Role, log::PreviewLog},
+        sibling_tabs::TabTarget,
         usage::charts,
     },
     state::cluster::Cluster,
@@ -30,10 +31,19 @@ const MIN_NAME_WIDTH: usize = 16;
 const SKIP_NOTICE_TIME: std::time::Duration = std::time::Duration::from_secs(30);
 
 impl Preview {
-    pub(crate) fn draw(&self, cluster: &Cluster, role: Role, frame: &mut Frame<'_>, area: Rect) {
-        let title = self.title(cluster, role, area);
+    /// Draws the preview, and returns the area of each tab's label.
+    pub(crate) fn draw(
+        &self,
+        cluster: &Cluster,
+        role: Role,
+        frame: &mut Frame<'_>,
+        area: Rect,
+    ) -> Vec<(Rect, TabTarget)> {
+        let area = self.draw_neighbors(cluster, frame, area);
+        self.area.set(area);
+        let (title, tab_areas) = self.title(cluster, role, area);
         let title_width = title.width() as u16;
-        let mut inner = draw_border(cluster, frame, area, title, self.is_zoomed);
+        let mut inner = draw_border(cluster, frame, area, title, self.has_focus());
         let margin = Margin::new(1, 0);
         if let Some(rollout) = self
             .rollout
@@ -56,9 +66,8 @@ impl Preview {
             }
             (Tab::Disk, _) => self.draw_disk(cluster, frame, body),
             (Tab::Charts, _) => {
-                let charted =
-                    charts::Charted::new(&self.subjects[0], self.traffic.as_ref(), cluster)
-                        .with_listed_figures(cluster);
+                let mut charted = self.charted(cluster);
+                charted.notice.take_if(|_| role.is_below_usage);
                 charts::draw(cluster, charted, frame, inner)
             }
             (Tab::Logs, _) | (_, None) => self.draw_log(cluster, frame, body),
@@ -93,9 +102,20 @@ impl Preview {
         let width = (status.width() as u16).min(inner.width);
         let y = if title_width + width <= inner.width { area.y } else { area.bottom() - 1 };
         frame.render_widget(status, Rect::new(inner.right() - width, y, width, 1));
+        tab_areas
     }
 
-    fn title(&self, cluster: &Cluster, role: Role, area: Rect) -> Line<'static> {
+    pub(super) fn charted<'a>(&'a self, cluster: &'a Cluster) -> charts::Charted<'a> {
+        charts::Charted::new(&self.subjects[0], self.traffic.as_ref(), cluster)
+            .with_listed_figures(cluster)
+    }
+
+    fn title(
+        &self,
+        cluster: &Cluster,
+        role: Role,
+        area: Rect,
+    ) -> (Line<'static>, Vec<(Rect, TabTarget)>) {
         let name_within = |width: usize| match &self.subjects[..] {
             [subject] => {
                 cluster.model.names.title(&text::clean(&cluster.model.name_of(subject)), width)
@@ -118,22 +138,14 @@ impl Preview {
         let style = cluster.style(Slot::Title);
         let name = Span::styled(format!("{} ", name_within(name_width)), style);
         let mut title = Line::from(vec![Span::styled(start, style), count, name, hidden]);
-        if !self.has_tabs() {
-            return title;
-        }
-        let mut tab_areas = <[Rect; Tab::OF_SERVICE.len()]>::default();
-        for (&tab, tab_area) in self.tabs().iter().zip(&mut tab_areas) {
-            let label = if tab == self.tab() {
-                Span::styled(format!("[{}]", tab.name()), cluster.style(Slot::Focus))
-            } else {
-                Span::styled(format!(" {} ", tab.name()), cluster.style(Slot::Dim))
-            };
-            *tab_area =
-                Rect::new(area.x + 1 + title.width() as u16, area.y, label.width() as u16, 1);
+        let mut tab_areas = Vec::new();
+        for &tab in self.tabs() {
+            let label = tab.label(TabTarget::Preview(self.tab()), cluster);
+            let x = area.x + 1 + title.width() as u16;
+            tab_areas.push((Rect::new(x, area.y, label.width() as u16, 1), tab));
             title.push_span(label);
         }
-        self.tab_areas.set(tab_areas);
-        title
+        (title, tab_areas)
     }
 
     /// Returns the width of all of the title except the name.
@@ -162,7 +174,7 @@ impl Preview {
         let Some(PreviewLog { pane: log, skipped_at, paused_until, .. }) = &self.log else {
             return Line::default();
         };
-        logs::draw::draw_body(cluster, log, self.is_zoomed, frame, area);
+        logs::draw::draw_body(cluster, log, self.has_focus(), frame, area);
         let live = log.tasks.iter().filter(|task| task.alive).count();
         let has_skipped = skipped_at.is_some_and(|at| at.age(cluster.model.now) < SKIP_NOTICE_TIME);
         let pause = paused_until.map(|end| cluster.model.now.age(end)).unwrap_or_default();
@@ -193,8 +205,11 @@ impl Preview {
             let status = format!(" /{}: {matches} ", text::clean(&self.search.filter.text));
             return Line::styled(status, cluster.style(Slot::Info));
         }
-        let (act, label) =
-            if self.is_zoomed { (ActionKind::Down, "scroll") } else { (ActionKind::Zoom, "zoom") };
+        let (act, label) = if self.has_focus() {
+            (ActionKind::Down, "scroll")
+        } else {
+            (ActionKind::Zoom, "zoom")
+        };
         let status = format!(
             " {} · {} {label} ",
             pluralize(hidden, "more line", "more lines"),

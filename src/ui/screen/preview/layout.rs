@@ -17,7 +17,7 @@ const LIST_CHROME_HEIGHT: usize = 3;
 /// The share of the height that a long list takes.
 const MAX_LIST_PERCENT: usize = 65;
 /// The rows of the Disk tab, including its borders.
-const DISK_TAB_HEIGHT: usize = 10;
+pub(super) const DISK_TAB_HEIGHT: usize = 10;
 /// The smallest area that has room for a list and the preview.
 const MIN_SHARED_HEIGHT: u16 = 12;
 
@@ -30,6 +30,8 @@ pub struct Role {
     pub hidden_marks: usize,
     /// The pane that keys act on instead, if the preview's list doesn't have the focus.
     pub other_focus: Option<View>,
+    /// Whether the list is one of usage, which explains missing samples itself.
+    pub is_below_usage: bool,
 }
 
 impl Screens {
@@ -60,7 +62,8 @@ impl Screens {
     pub fn preview_role(&self) -> Role {
         let rows = self.previewed_list().and_then(|list| self.get(list).rows());
         let (marked, hidden_marks) = rows.map_or((0, 0), |rows| rows.mark_counts());
-        Role { marked, hidden_marks, other_focus: (!self.previews_focus()).then(|| self.focus()) }
+        let other_focus = (!self.previews_focus()).then(|| self.focus());
+        Role { marked, hidden_marks, other_focus, is_below_usage: self.shows_usage }
     }
 
     /// Returns true if the preview shows the selection of the focused list.

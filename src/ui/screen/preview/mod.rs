@@ -1,13 +1,14 @@
 //! The preview, which shows the selected objects below their list.
 //!
-//! The preview never has the focus, so all keys of the list keep working. It appears unasked, and
-//! therefore masks credentials and limits what it reads.
+//! Only the navigation keys can go to the preview, so all other keys of the list keep working. It
+//! appears unasked, and therefore masks credentials and limits what it reads.
 
 pub(crate) mod config;
 mod disk;
 mod draw;
 mod layout;
 mod log;
+mod neighbors;
 mod rollout;
 
 use std::{cell::Cell, time::Duration};
@@ -37,6 +38,7 @@ use crate::{
             rollout::{FIGURES_PERIOD, Rollout},
         },
         screen_state::services_in,
+        sibling_tabs::TabTarget,
         usage::charts,
     },
     state::cluster::Cluster,
@@ -62,11 +64,7 @@ pub(crate) enum Tab {
 }
 
 impl Tab {
-    const OF_SERVICE: [Self; 5] =
-        [Self::Logs, Self::Errors, Self::Charts, Self::Settings, Self::Changes];
-    const OF_NODE: [Self; 3] = [Self::Tasks, Self::Disk, Self::Charts];
-
-    fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Logs => "Logs",
             Self::Errors => "Errors",
@@ -84,12 +82,14 @@ impl Tab {
 #[derive(Default)]
 pub(crate) struct Preview {
     pub is_hidden: bool,
-    /// Whether the preview covers its list. The navigation keys then scroll the preview.
+    /// Whether the preview covers its list.
     pub is_zoomed: bool,
+    /// Whether the user has moved the focus from the list to the preview below it.
+    pub is_focused: bool,
     /// The tab for services.
-    service_tab: Tab,
+    pub service_tab: Tab,
     /// The tab for nodes, once the user has chosen one. Other objects have no tabs.
-    node_tab: Option<Tab>,
+    pub node_tab: Option<Tab>,
     /// The object under the cursor, or the marked objects.
     subjects: Vec<Subject>,
     /// When the subject or the tab will have been shown for long enough to read its data.
@@ -98,8 +98,6 @@ pub(crate) struct Preview {
     pub lacks_room: Cell<bool>,
     /// Whether reading has stopped, because the user is away or has paused the display.
     is_paused: bool,
-    /// The area of each tab's name in the last frame.
-    tab_areas: Cell<[Rect; Tab::OF_SERVICE.len()]>,
     /// The area of the preview in the last frame.
     pub area: Cell<Rect>,
     scroll: Scroll,
@@ -112,7 +110,7 @@ pub(crate) struct Preview {
     errors: Errors,
     /// The requests of the service, while something shows them.
     pub traffic: Option<SiteTraffic>,
-    /// Whether the last frame had the service's charts in a pane of their own.
+    /// Whether the last frame had the object's charts in a pane of their own.
     pub has_charts_beside: Cell<bool>,
     /// The service's stored specs, newest first.
     specs: Vec<SpecVersion>,
@@ -123,10 +121,10 @@ pub(crate) struct Preview {
 
 impl Preview {
     /// Returns the tabs of the previewed object.
-    fn tabs(&self) -> &'static [Tab] {
+    pub fn tabs(&self) -> &'static [TabTarget] {
         match self.subjects[..] {
-            [Subject::Service(_)] => &Tab::OF_SERVICE,
-            [Subject::Node(_)] => &Tab::OF_NODE,
+            [Subject::Service(_)] => &TabTarget::OF_SERVICE,
+            [Subject::Node(_)] => &TabTarget::OF_NODE,
             _ => &[],
         }
     }
@@ -148,18 +146,17 @@ impl Preview {
         }
     }
 
-    /// Moves by `delta` tabs, wrapping around.
-    pub fn step_tab(&mut self, delta: isize, now: Timestamp) {
-        let tabs = self.tabs();
-        if let Some(index) = tabs.iter().position(|tab| *tab == self.tab()) {
-            let index = (index as isize + delta).rem_euclid(tabs.len() as isize);
-            self.select_tab(tabs[index.unsigned_abs()], now);
-        }
+    /// Returns true if the navigation keys scroll the preview instead of its list.
+    pub fn has_focus(&self) -> bool {
+        self.is_focused || self.is_zoomed
     }
 
     pub fn select_tab(&mut self, tab: Tab, now: Timestamp) {
-        let is_for_node =
-            if tab == Tab::Charts { self.node().is_some() } else { Tab::OF_NODE.contains(&tab) };
+        let is_for_node = if tab == Tab::Charts {
+            self.node().is_some()
+        } else {
+            matches!(tab, Tab::Tasks | Tab::Disk)
+        };
         if is_for_node {
             self.node_tab = Some(tab);
         } else {
@@ -167,18 +164,6 @@ impl Preview {
         }
         self.reset_position();
         self.settles_at = Some(now.saturating_add(SETTLE_TIME));
-    }
-
-    /// Selects the tab whose name is at the given position. Returns false if there is none.
-    pub fn click(&mut self, x: u16, y: u16, now: Timestamp) -> bool {
-        let mut tabs = self.tabs().iter().zip(self.tab_areas.get());
-        match tabs.find(|(_, area)| area.contains((x, y).into())) {
-            Some((tab, _)) if !self.lacks_room.get() => {
-                self.select_tab(*tab, now);
-                true
-            }
-            _ => false,
-        }
     }
 
     fn node(&self) -> Option<&NodeId> {
@@ -201,7 +186,7 @@ impl Preview {
         self.disk.as_mut().is_some_and(|disk| disk.cancel(cluster))
     }
 
-    /// Returns the widget that the wheel scrolls, as do the keys while the preview is zoomed.
+    /// Returns the widget that the wheel scrolls, as do the keys while the preview has the focus.
     pub fn navigable_mut(&mut self) -> &mut dyn Navigable {
         match (self.tab(), &mut self.log) {
             (Tab::Logs, Some(log)) => &mut log.pane,
@@ -209,10 +194,10 @@ impl Preview {
         }
     }
 
-    /// Shows the list again. Keys can't scroll the preview there, so it returns to
-    /// its initial position.
-    pub fn unzoom(&mut self) {
+    /// Returns the focus to the list, and the preview to its initial position.
+    pub fn unfocus(&mut self) {
         self.is_zoomed = false;
+        self.is_focused = false;
         self.reset_position();
     }
 
@@ -243,7 +228,8 @@ impl Preview {
 
     /// Returns the object whose usage the preview shows.
     pub fn sampled_subject(&self) -> Option<Subject> {
-        let is_charted = matches!(self.tab(), Tab::Charts | Tab::Tasks)
+        let is_charted = (matches!(self.tab(), Tab::Charts | Tab::Tasks)
+            || self.has_charts_beside.get())
             && self.settles_at.is_none()
             && !self.is_paused;
         self.subjects.first().filter(|_| is_charted).cloned()
@@ -306,6 +292,7 @@ impl Preview {
         let subject = subjects.first();
         let is_same_list = subject.map(Subject::kind) == self.subjects.first().map(Subject::kind);
         self.is_zoomed &= subject.is_some() && !is_same_list;
+        self.is_focused = false;
         self.reset_position();
         self.errors.set_scope(Vec::from_iter(subject.and_then(Subject::service).cloned()));
         self.config = None;

@@ -52,8 +52,8 @@ impl Trace {
 /// A selectable part of an answer, ordered from top to bottom.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Item {
-    Link(usize),
     Step(usize),
+    Link(usize),
     Difference(usize),
 }
 
@@ -123,10 +123,11 @@ impl Answer {
     }
 
     pub fn items(&self) -> impl Iterator<Item = Item> {
-        let links = self.chain.as_ref().map_or(0, |chain| chain.links.len());
-        (0..links)
-            .map(Item::Link)
-            .chain((0..self.steps.len()).map(Item::Step))
+        // A single link has no row, because the headline names its object.
+        let links = self.chain.as_ref().map(|chain| chain.links.len()).filter(|count| *count > 1);
+        (0..self.steps.len())
+            .map(Item::Step)
+            .chain((0..links.unwrap_or(0)).map(Item::Link))
             .chain((0..self.differences().len()).map(Item::Difference))
     }
 

@@ -114,7 +114,7 @@ impl Detail {
     }
 }
 
-/// The cursor moves through the links and the steps. Past the last one, the text scrolls.
+/// The cursor moves through the steps and the links. Past the last one, the text scrolls.
 impl Navigable for Detail {
     fn step(&mut self, delta: isize) {
         let items = Vec::from_iter(self.answer.items());
@@ -271,19 +271,15 @@ fn lay_out_problem(
         page.lines = Vec::new();
         page.quote_lines = quote_lines;
         answer.explanation().iter().for_each(|explanation| explanation.add_result(page));
-        answer.chain.iter().for_each(|chain| page.add_chain(chain));
+        match &answer.chain {
+            Some(chain) => page.add_incident(chain, &steps),
+            None => page.add_steps(&steps),
+        }
         answer.chain.iter().filter(|_| quote_lines > 1).for_each(|chain| page.add_remarks(chain));
-        page.add_steps(&steps);
         page.lines.retain(|(_, text)| !text.is_empty() || room >= SPACIOUS_HEIGHT);
         if scrolls || page.lines.len() + list_lines <= room {
             break;
         }
-    }
-    // In a small pane, the cause and the first step matter more than the links before them.
-    let cause = answer.chain.as_ref().map_or(0, |chain| chain.links.len() - 1);
-    let first_step = page.lines.iter().position(|(style, _)| *style == LineStyle::Step(0));
-    if !scrolls && first_step >= Some(room) {
-        page.lines.retain(|(style, _)| !matches!(style, LineStyle::Link(index) if *index < cause));
     }
 }
 
@@ -312,10 +308,6 @@ fn push_page(
         builder.lines.extend(lines.iter().map(|(_, text)| Line::styled(format!(" {text}"), color)));
         let has_single_link = chain.is_some_and(|chain| chain.links.len() == 1);
         match style {
-            // The headline names the object of a single link.
-            LineStyle::Headline(_) if has_single_link && builder.selected.is_none() => {
-                builder.end_item(Item::Link(0), start)
-            }
             LineStyle::Link(index) if !has_single_link => {
                 builder.end_item(Item::Link(index), start)
             }

@@ -8,6 +8,7 @@ use skep_triage::{Family, Problem, Quiet, RuleId, Severity};
 use crate::{
     names::{NameKind, Names},
     state::cluster::Cluster,
+    table::TROUBLE_FILTER,
     widget::text,
 };
 
@@ -80,6 +81,9 @@ pub fn search_texts(problem: &Problem, now: Timestamp) -> Vec<&str> {
         None if problem.is_new(now) => texts.push("new"),
         None => {}
     }
+    if problem.needs_attention() {
+        texts.push(TROUBLE_FILTER);
+    }
     if let Some(silence) = &problem.silence {
         texts.extend(["silenced", &silence.author, &silence.comment]);
     }
@@ -131,6 +135,32 @@ pub(crate) fn emphasize(problem: &Problem, line: &str, cluster: &Cluster) -> Vec
     }
 }
 
+/// Returns the error that a crashed task has logged, if the problem's message can't name its kind.
+fn unclassified_error(problem: &Problem) -> Option<String> {
+    let error = problem.logged_error.as_ref().filter(|error| error.kind.is_none())?;
+    problem.wording.brief_cause.as_ref()?;
+    Some(text::clean(&error.line).into_owned())
+}
+
+/// Returns the object, its condition and the cause of a problem whose summary lacks the cause or is
+/// wider than `width`. It may quote a log, so the wall must not use it.
+pub(crate) fn with_cause(problem: &Problem, names: &Names, width: usize) -> Option<String> {
+    // The end of a line may be cut off, so the cause must not be there.
+    if let Some(message) = problem.cause_first_message() {
+        return Some(names.fit_services_in(&with_short_names(problem, &message, names), width));
+    }
+    let error = unclassified_error(problem);
+    if error.is_none() && text::width(&summary(problem, names, width)) <= width {
+        return None;
+    }
+    let cause = error.or_else(|| {
+        Some(with_short_names(problem, problem.wording.brief_cause.as_ref()?, names))
+    })?;
+    let object = text::clean(&problem.object);
+    let condition = problem.wording.condition.map(|state| format!(" {state}")).unwrap_or_default();
+    Some(format!("{}{condition}: {cause}", names.unique_part(&object)))
+}
+
 /// Returns what is wrong in at most `width` columns, for a row that has the object's name.
 pub(crate) fn reason(problem: &Problem, names: &Names, width: usize) -> String {
     // The row has the replicas, with which many summaries start.
@@ -147,6 +177,9 @@ pub(crate) fn reason(problem: &Problem, names: &Names, width: usize) -> String {
     let own_name = format!("{} ", names.unique_part(&text::clean(&problem.object)));
     let whole = whole.strip_prefix(&own_name).unwrap_or(&whole);
     let whole = whole.strip_prefix("is ").unwrap_or(whole);
+    if let Some(error) = unclassified_error(problem) {
+        return text::truncate(&error, width).into_owned();
+    }
     if text::width(whole) <= width {
         return whole.to_owned();
     }

@@ -11,7 +11,7 @@ use ratatui::{
     layout::{Constraint, Layout, Rect},
     text::{Line, Span},
 };
-use skep_cluster::{Subject, TaskId, Timestamp};
+use skep_cluster::{Subject, TaskId};
 use skep_config::Slot;
 use skep_triage::{
     Fix, NextStep, Onset, Problem, Quiet, Severity,
@@ -31,13 +31,14 @@ use crate::{
     state::cluster::Cluster,
     table::{
         Row, Sorting, Table,
-        columns::{Cell, Column, Key},
+        columns::{Cell, Column, Key, column},
         rows::{Navigable, Rows},
     },
     widget::text,
 };
 
-const HOUR: i64 = 3_600 * 1_000_000_000;
+/// The width from which the title has room for the counts, the progress and the tabs.
+const WIDE_TITLE_WIDTH: u16 = 100;
 
 /// Returns a cell with a problem's severity, or its status if it is resolved or suppressed.
 fn state_cell(p: &Problem) -> Cell<'static> {
@@ -56,22 +57,9 @@ fn state_cell(p: &Problem) -> Cell<'static> {
 }
 
 const COLUMNS: &[Column<Problem>] = &[
-    Column {
-        title: "STATE",
-        min: 3,
-        max: 10,
-        drop_priority: 0,
-        align_right: false,
-        cell: |p, _| state_cell(p),
-        key: |p, _| Key::Number(-(p.severity as i64)),
-    },
-    Column {
-        title: "SINCE",
-        min: 4,
-        max: 8,
-        drop_priority: 1,
-        align_right: true,
-        cell: |p, c| {
+    column("STATE", 3..=10).sorted(|p, _| state_cell(p), |p, _| Key::Number(-(p.severity as i64))),
+    column("SINCE", 4..=8).priority(1).right().sorted(
+        |p, c| {
             if p.is_new(c.now) {
                 Cell::new(format::since(p, c.now), Slot::Info)
             } else if p.resolved_at.is_some() {
@@ -80,15 +68,10 @@ const COLUMNS: &[Column<Problem>] = &[
                 Cell::dim(p.since.format_age(c.now))
             }
         },
-        key: |p, _| Key::newest_first(p.since.at_latest()),
-    },
-    Column {
-        title: "PROBLEM",
-        min: 20,
-        max: 300,
-        drop_priority: 0,
-        align_right: false,
-        cell: |p, c| {
+        |p, _| Key::newest_first(p.since.at_latest()),
+    ),
+    column("PROBLEM", 20..=300).sorted(
+        |p, c| {
             let times = format::recurrence(p);
             let quiet =
                 p.resolved_at.is_some() || p.is_suppressed() || p.severity == Severity::Advice;
@@ -97,10 +80,13 @@ const COLUMNS: &[Column<Problem>] = &[
                 message += &format!(": \"{}\"", error.line);
             }
             let cell = if quiet { Cell::dim(message) } else { Cell::text(message) };
-            cell.with_short_form(|available| format::short_message(p, &c.names, available))
+            cell.with_short_form(move |width| match format::with_cause(p, &c.names, width) {
+                Some(message) => format!("{times}{message}"),
+                None => format::short_message(p, &c.names, width),
+            })
         },
-        key: |p, _| Key::text(&*p.message),
-    },
+        |p, _| Key::text(&*p.message),
+    ),
 ];
 
 /// A problem's index in the cluster's list, and a key made from its rule and object.
@@ -124,6 +110,8 @@ pub struct Problems {
     pub(crate) question: Option<Question>,
     /// The index of the problem whose row stands for all advice, and what that row shows.
     collapsed_advice: Option<(usize, Problem)>,
+    /// Whether the cursor is on the top row only because nothing needs attention yet.
+    awaits_problem: bool,
 }
 
 impl Default for Problems {
@@ -135,6 +123,7 @@ impl Default for Problems {
             last_unresolved: None,
             question: None,
             collapsed_advice: None,
+            awaits_problem: false,
         }
     }
 }
@@ -178,7 +167,11 @@ impl Problems {
             })
             .collect();
         let total = problems.iter().filter(|problem| is_asked_for(problem)).count();
+        if self.awaits_problem && self.is_at_top() {
+            self.table.reset();
+        }
         self.table.set_rows(rows, total, 0, cluster.now());
+        self.awaits_problem = self.is_at_top() && cluster.active_problems().next().is_none();
         self.deselect_if_resolved(cluster);
         // The next key must act on the problem being read, even if a worse one arrives above it.
         // Advice at the top gives way to what the investigation finds.
@@ -291,53 +284,27 @@ impl Problems {
         evidence_task(cluster.model.store(), self.problem(cluster)?).map(|task| task.id.clone())
     }
 
-    fn acknowledge(&mut self, cluster: &mut Cluster) {
-        self.update_suppression(cluster, |problem, _| match problem.suppression {
-            None => (Some(Quiet::Acknowledged), "acknowledged until it changes".into()),
-            Some(_) => (None, "no longer acknowledged or muted".into()),
-        });
-    }
-
-    /// Cycles the selected problem through muted for 1 hour, muted for 8 hours, and unmuted.
-    fn mute(&mut self, cluster: &mut Cluster) {
-        let key = cluster.key_hint_in(ActionKind::Mute, KeyContext::Problems);
-        self.update_suppression(cluster, |problem, now| match problem.suppression {
-            Some(Quiet::Muted(until)) if until > now.add_nanos(HOUR) => {
-                (None, "no longer muted".into())
-            }
-            Some(Quiet::Muted(_)) => {
-                (Some(Quiet::Muted(now.add_nanos(8 * HOUR))), "muted locally for 8 hours".into())
-            }
-            _ => (
-                Some(Quiet::Muted(now.add_nanos(HOUR))),
-                format!("muted locally for 1 hour; press {key} again for 8 hours"),
-            ),
-        });
-    }
-
-    fn update_suppression(
-        &mut self,
-        cluster: &mut Cluster,
-        next_state: impl Fn(&Problem, Timestamp) -> (Option<Quiet>, String),
-    ) {
-        let Some(problem) = self.problem(cluster).cloned() else {
-            let key = cluster.key_hint(ActionKind::GoTo(View::Problems));
-            return cluster
-                .show_toast(format!("No problem is selected. Press {key} to list problems."));
+    /// Copies the error of the selected problem, as the log or the engine has stated it.
+    fn copy_error(&self, cluster: &mut Cluster) {
+        let Some(problem) = self.problem(cluster) else { return };
+        let task =
+            evidence_task(cluster.model.store(), problem).filter(|task| !task.err.is_empty());
+        let error: &str = match (&problem.logged_error, task) {
+            (Some(error), _) => &error.line,
+            (None, Some(task)) => &task.err,
+            (None, None) => &problem.message,
         };
-        if problem.resolved_at.is_some() {
-            return cluster.show_toast("This problem is already resolved.");
-        }
-        let now = cluster.model.now;
-        let (suppression, message) = next_state(&problem, now);
-        cluster.model.observer.suppress(&problem, suppression);
-        cluster.show_toast(format!("{}: {message}", problem.object));
+        cluster.copy(text::clean(error).into_owned(), "the error".to_owned(), "");
     }
 }
 
 impl Screen for Problems {
     fn context(&self) -> KeyContext {
         KeyContext::Problems
+    }
+
+    fn is_filling(&self, cluster: &Cluster) -> bool {
+        self.awaits_problem || !cluster.model.store().is_loaded()
     }
 
     fn refresh(&mut self, cx: Cx<'_>) {
@@ -379,12 +346,12 @@ impl Screen for Problems {
             return Handled::FollowUp(FollowUp::Step(Box::new(step.clone())));
         }
         match act {
-            ActionKind::Acknowledge => self.acknowledge(cluster),
-            ActionKind::Mute => self.mute(cluster),
-            ActionKind::Silence => {
+            ActionKind::Acknowledge | ActionKind::Mute | ActionKind::Silence => {
                 let problem = self.problem(cluster).cloned().map(Box::new);
-                return problem.map_or(Handled::No, |p| Handled::FollowUp(FollowUp::Silence(p)));
+                return problem
+                    .map_or(Handled::No, |p| Handled::FollowUp(FollowUp::Suppress(act, p)));
             }
+            ActionKind::Copy if self.detail.selected().is_none() => self.copy_error(cluster),
             ActionKind::NextPane | ActionKind::PreviousPane => {
                 self.pin_cursor();
                 self.detail.toggle_focus();
@@ -551,7 +518,9 @@ impl Problems {
         ];
         let others = others.iter().filter(|(n, _)| *n > 0);
         let others: String = others.map(|(n, label)| format!(", {n} {label}")).collect();
-        if self.question.is_none() && table.filter.is_empty() && !others.is_empty() {
+        let progress = cluster.observer().investigation_progress();
+        let has_room = progress.is_none() || area.width >= WIDE_TITLE_WIDTH;
+        if self.question.is_none() && table.filter.is_empty() && !others.is_empty() && has_room {
             heading.push_span(Span::styled(
                 format!("({active} active{others}) "),
                 cluster.style(Slot::Dim),
@@ -560,7 +529,7 @@ impl Problems {
         if let Some(parts) = cluster.model.store().unavailable().essential_names() {
             heading.push_span(Span::styled(format!("{parts} unknown "), cluster.style(Slot::Warn)));
         }
-        if let Some((finished, all)) = cluster.observer().investigation_progress() {
+        if let Some((finished, all)) = progress {
             heading.push_span(Span::styled(
                 format!("looking for causes, {}% ", finished * 100 / all.max(1)),
                 cluster.style(Slot::Busy),
@@ -569,10 +538,8 @@ impl Problems {
         let inner = draw_border(cluster, frame, area, heading, !self.detail.has_focus());
         if table.rows().is_empty() {
             let empty_message = match cluster.model.store().unavailable().essential_names() {
-                None => {
-                    "· no problems: all services are running and all nodes are ready".to_owned()
-                }
-                Some(parts) => format!("· no problems in the available data; {parts} unknown"),
+                None => "no problems: all services are running and all nodes are ready".to_owned(),
+                Some(parts) => format!("no problems in the available data; {parts} unknown"),
             };
             let hidden = table.hidden_rows("problems", format::SEARCH_FIELDS);
             return draw_empty(cluster, frame, inner, hidden, &empty_message);

@@ -14,6 +14,7 @@ use crate::{
         entry::{SharedFields, TaskEntry},
         slot,
     },
+    table::TROUBLE_FILTER,
 };
 
 /// The state shown for a running task whose node is down.
@@ -71,6 +72,7 @@ impl<'s> TaskFilter<'s> {
         let is_hex = |text: &&str| {
             text.len() >= MIN_ID_PREFIX_LEN && text.bytes().all(|b| b.is_ascii_hexdigit())
         };
+        let asks_for_trouble = filter.plain_text() == Some(TROUBLE_FILTER);
         // One or two letters occur in too many words to imply a severity.
         let matches_keyword = |word: &str| match filter.plain_text() {
             Some(text) => text.len() >= MIN_ID_PREFIX_LEN && filter.matches(word),
@@ -85,9 +87,9 @@ impl<'s> TaskFilter<'s> {
             text_matches: HashMap::new(),
             container_prefix: filter.plain_text().filter(is_hex),
             address_prefix: filter.address_prefix(),
-            matches_critical: matches_keyword("critical"),
+            matches_critical: asks_for_trouble || matches_keyword("critical"),
             matches_node_down: matches_keyword(NODE_DOWN_LABEL),
-            matches_warning: matches_keyword("warning"),
+            matches_warning: asks_for_trouble || matches_keyword("warning"),
             may_match_ids: filter.plain_text().is_none_or(|text| text.len() >= MIN_ID_PREFIX_LEN),
             can_skip_full_name,
             name: String::new(),

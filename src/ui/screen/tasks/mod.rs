@@ -7,7 +7,7 @@ pub(crate) mod rows;
 use std::time::Duration;
 
 use hashbrown::HashSet;
-use ratatui::{Frame, layout::Rect, text::Line};
+use ratatui::{Frame, layout::Rect};
 use skep_cluster::{
     DataKind, NodeId, ServiceId, StatePart, Store, Subject, Task, TaskRef, TaskState,
     history::running_since, usage::MAX_SAMPLED_TASKS,
@@ -16,7 +16,7 @@ use skep_config::Slot;
 use skep_triage::Severity;
 
 use crate::{
-    pane::{draw_border, draw_empty, title, unavailable_message},
+    pane::{list::ListPane, unavailable_message},
     screen::{
         Count, Cx, Screen,
         tasks::rows::{RowsByService, SortBudget},
@@ -28,7 +28,8 @@ use crate::{
     state::{cluster::Cluster, model::Model},
     table::{
         Row, Sorting, Table,
-        columns::{Cell, Column, Key},
+        columns::{Cell, Column, Key, column},
+        health::Health,
         order::sort,
         rows::Rows,
     },
@@ -47,14 +48,8 @@ pub fn slot(task: &Task, store: &Store) -> Slot {
     }
 }
 
-pub(crate) fn glyph(task: &Task, store: &Store) -> &'static str {
-    match slot(task, store) {
-        Slot::Ok => "●",
-        Slot::Critical => "✗",
-        Slot::Warn => "!",
-        Slot::Dim => "○",
-        _ => "◐",
-    }
+pub(crate) fn health(task: &Task, store: &Store) -> Health {
+    Health::of_color(slot(task, store))
 }
 
 /// The searchable fields, as listed when a filter matches nothing.
@@ -191,119 +186,59 @@ impl HasUsage for TaskRow {
 }
 
 pub const COLUMNS: &[Column<TaskRow>] = &[
-    Column {
-        title: "",
-        min: 1,
-        max: 1,
-        drop_priority: 0,
-        align_right: false,
-        cell: |r, c| match task_for_row(r, c) {
-            Some(_) if recent_failure(r, c).is_some() => Cell::new("!", Slot::Warn),
-            Some(t) => {
-                let slot = slot(t, c.store());
-                Cell::new(glyph(t, c.store()), slot)
-            }
+    column("", 1..=1).sorted(
+        |r, c| match task_for_row(r, c) {
+            Some(_) if recent_failure(r, c).is_some() => Health::Degraded.cell(),
+            Some(t) => health(t, c.store()).cell(),
             None => Cell::dim(""),
         },
-        key: |r, c| {
-            let rank = task_for_row(r, c).map_or(9, |t| match slot(t, c.store()) {
-                Slot::Critical => 0,
-                Slot::Warn => 1,
-                Slot::Busy => 2,
-                Slot::Ok => 3,
-                _ => 4,
-            });
-            Key::Number(rank)
-        },
-    },
-    Column {
-        title: "TASK",
-        min: 14,
-        max: 40,
-        drop_priority: 0,
-        align_right: false,
-        cell: |r, c| match task_for_row(r, c) {
-            Some(t) if r.nested => older_task_cell(t),
-            Some(t) => Cell::name(c.store().task_name(t), Slot::Text),
-            None => Cell::dim(""),
-        },
-        key: |_, _| Key::Position,
-    },
-    Column {
-        title: "NODE",
-        min: 10,
-        max: 24,
-        drop_priority: 0,
-        align_right: false,
-        cell: |r, c| {
+        |r, c| Key::Number(task_for_row(r, c).map_or(i64::MAX, |t| health(t, c.store()) as i64)),
+    ),
+    column("TASK", 14..=40).cells(|r, c| match task_for_row(r, c) {
+        Some(t) if r.nested => older_task_cell(t),
+        Some(t) => Cell::name(c.store().task_name(t), Slot::Text),
+        None => Cell::dim(""),
+    }),
+    column("NODE", 10..=24).sorted(
+        |r, c| {
             let node = task_for_row(r, c).and_then(|t| t.node.as_ref());
             let host = node.map_or("", |n| c.store().hostname(n));
             Cell::node(host, Slot::Text)
         },
-        key: |r, c| {
+        |r, c| {
             let node = task_for_row(r, c).and_then(|t| t.node.as_ref());
             Key::text(node.map_or("", |n| c.store().hostname(n)))
         },
-    },
-    Column {
-        title: "STATE",
-        min: 8,
-        max: 18,
-        drop_priority: 0,
-        align_right: false,
-        cell: |r, c| task_for_row(r, c).map_or(Cell::dim(""), |t| state_cell(t, c)),
-        key: |r, c| Key::Number(task_for_row(r, c).map_or(0, |t| i64::from(t.state.ordinal()))),
-    },
+    ),
+    column("STATE", 7..=18).sorted(
+        |r, c| task_for_row(r, c).map_or(Cell::dim(""), |t| state_cell(t, c)),
+        |r, c| Key::Number(task_for_row(r, c).map_or(0, |t| i64::from(t.state.ordinal()))),
+    ),
     Column { drop_priority: 4, ..cpu_column() },
     memory_column(),
     Column { drop_priority: 4, ..memory_limit_column() },
-    Column {
-        title: "DESIRED",
-        min: 7,
-        max: 9,
-        drop_priority: 6,
-        align_right: false,
-        cell: |r, c| Cell::dim(task_for_row(r, c).map_or("", |t| t.desired.as_str())),
-        key: |r, c| Key::Number(task_for_row(r, c).map_or(0, |t| i64::from(t.desired.ordinal()))),
-    },
-    Column {
-        title: "AGE",
-        min: 3,
-        max: 4,
-        drop_priority: 3,
-        align_right: true,
-        cell: |r, c| Cell::dim(task_for_row(r, c).map_or(String::new(), |t| c.age(t.since))),
-        key: |r, c| Key::newest_first(task_for_row(r, c).and_then(|t| t.since)),
-    },
-    Column {
-        title: "EXIT",
-        min: 3,
-        max: 4,
-        drop_priority: 3,
-        align_right: true,
-        cell: |r, c| match reported_task(r, c).and_then(|t| t.exit_code) {
+    column("DESIRED", 7..=9).priority(6).sorted(
+        |r, c| Cell::dim(task_for_row(r, c).map_or("", |t| t.desired.as_str())),
+        |r, c| Key::Number(task_for_row(r, c).map_or(0, |t| i64::from(t.desired.ordinal()))),
+    ),
+    column("AGE", 3..=4).priority(3).right().sorted(
+        |r, c| Cell::dim(task_for_row(r, c).map_or(String::new(), |t| c.age(t.since))),
+        |r, c| Key::newest_first(task_for_row(r, c).and_then(|t| t.since)),
+    ),
+    column("EXIT", 3..=4).priority(3).right().sorted(
+        |r, c| match reported_task(r, c).and_then(|t| t.exit_code) {
             Some(0) => Cell::dim("0"),
             Some(code) => Cell::new(code.to_string(), Slot::Critical),
             None => Cell::dim(""),
         },
-        key: |r, c| Key::Number(reported_task(r, c).and_then(|t| t.exit_code).unwrap_or(-1)),
-    },
-    Column {
-        title: "IMAGE",
-        min: 8,
-        max: 30,
-        drop_priority: 7,
-        align_right: false,
-        cell: |r, c| Cell::image(task_for_row(r, c).map_or("", |t| &t.spec.image), Slot::Dim),
-        key: |r, c| Key::text(task_for_row(r, c).map_or("", |t| &*t.spec.image)),
-    },
-    Column {
-        title: "ERROR",
-        min: 20,
-        max: 120,
-        drop_priority: 0,
-        align_right: false,
-        cell: |r, c| {
+        |r, c| Key::Number(reported_task(r, c).and_then(|t| t.exit_code).unwrap_or(-1)),
+    ),
+    column("IMAGE", 8..=30).priority(7).sorted(
+        |r, c| Cell::image(task_for_row(r, c).map_or("", |t| &t.spec.image), Slot::Dim),
+        |r, c| Key::text(task_for_row(r, c).map_or("", |t| &*t.spec.image)),
+    ),
+    column("ERROR", 20..=120).sorted(
+        |r, c| {
             if let Some(failed) = recent_failure(r, c) {
                 let reason = c
                     .store()
@@ -315,23 +250,18 @@ pub const COLUMNS: &[Column<TaskRow>] = &[
             let slot = if t.state.is_failure() { Slot::Critical } else { Slot::Warn };
             Cell::new(t.reason(), slot)
         },
-        key: |r, c| Key::text(reported_task(r, c).map_or("", |t| &*t.err)),
-    },
-    Column {
-        title: "HISTORY",
-        min: 2,
-        max: 8,
-        drop_priority: 5,
-        align_right: true,
-        cell: |r, _| {
+        |r, c| Key::text(reported_task(r, c).map_or("", |t| &*t.err)),
+    ),
+    column("HISTORY", 2..=8).priority(5).right().sorted(
+        |r, _| {
             Cell::dim(if r.folded_count > 0 {
                 format!("+{}", r.folded_count)
             } else {
                 String::new()
             })
         },
-        key: |r, _| Key::Number(-i64::from(r.folded_count)),
-    },
+        |r, _| Key::Largest(r.folded_count.into()),
+    ),
 ];
 
 /// The approximate number of off-screen tasks to sort per frame after their services change.
@@ -400,7 +330,7 @@ impl Tasks {
 
     /// Returns the effective scope. On the Overview, this is the selected service or node.
     fn scope(&self, cx: Cx<'_>) -> TaskScope {
-        match cx.task_parent {
+        match cx.parent {
             None => self.scope.clone(),
             Some(Subject::Service(id)) => TaskScope::Service(id.clone()),
             Some(Subject::Node(id)) => TaskScope::Node(id.clone()),
@@ -414,7 +344,7 @@ impl Screen for Tasks {
         let scope = self.scope(cx);
         if scope == TaskScope::All {
             self.table.leave_scope();
-        } else if self.built_scope == TaskScope::All && cx.task_parent.is_some() {
+        } else if self.built_scope == TaskScope::All && cx.parent.is_some() {
             self.table.enter_scope();
         }
         let model = &cx.cluster.model;
@@ -479,22 +409,19 @@ impl Screen for Tasks {
             TaskScope::Service(id) => format!("Tasks of {}", short_name(&cluster.service_name(id))),
             TaskScope::Node(id) => format!("Tasks on {}", short_name(store.hostname(id))),
         };
-        // A filter also searches folded tasks, so include them in the total.
-        let total = if table.filter.is_empty() { table.rows().len() } else { table.total };
-        let mut heading = title(cluster, &name, table.rows().len(), total, &table.filter);
-        if store.tasks_unavailable() {
-            heading = Line::styled(format!(" {name} ? "), cluster.style(Slot::Title));
-        }
-        let inner = draw_border(cluster, frame, area, heading, cx.focused);
-        if table.rows().is_empty() {
-            let empty_message = match unavailable_message(cluster, StatePart::Tasks) {
-                Some(unknown) => unknown,
-                None if store.tasks_known() => "no tasks".to_owned(),
-                None => "loading tasks…".to_owned(),
-            };
-            let hidden = table.hidden_rows("tasks", SEARCH_FIELDS);
-            return draw_empty(cluster, frame, inner, hidden, &empty_message);
-        }
+        let unknown = unavailable_message(cluster, StatePart::Tasks);
+        let absence = if store.tasks_known() { "no tasks" } else { "loading tasks…" };
+        let pane = ListPane {
+            name: &name,
+            is_unknown: store.tasks_unavailable(),
+            // The table's total includes the folded tasks, which only a filter searches.
+            total: table.filter.is_empty().then(|| table.rows().len()),
+            empty_message: unknown.as_deref().unwrap_or(absence),
+            search_fields: SEARCH_FIELDS,
+            ..ListPane::default()
+        };
+        let Some(inner) = pane.draw(table, cx, frame, area) else { return };
+
         let mut columns = Vec::from_iter(COLUMNS.iter().map(|column| Column { ..*column }));
         match scope {
             TaskScope::Service(_) => columns[NAME_COLUMN].cell = slot_cell,

@@ -18,6 +18,7 @@ use crate::{
         has_problem,
     },
     state::model::Model,
+    table::TROUBLE_FILTER,
 };
 
 /// A per-service cache of task rows.
@@ -222,7 +223,8 @@ impl RowsByService {
         if filter.text == self.filter.text {
             return;
         }
-        let narrows = filter.narrows(&self.filter);
+        // The keyword finds tasks that its first letters don't.
+        let narrows = filter.narrows(&self.filter) && filter.plain_text() != Some(TROUBLE_FILTER);
         let is_empty =
             |f: &FilteredRows| matches!(f, FilteredRows::Some { rows, .. } if rows.is_empty());
         self.filter_results.retain(|_, result| narrows && is_empty(result));

@@ -13,7 +13,7 @@ use crate::{
     state::{cluster::Cluster, model::Model, sampling::Notice, sparkline_scale::SPARKLINE_STEPS},
     table::{
         Row, Table,
-        columns::{Cell, Column, Key},
+        columns::{Cell, Column, Key, column},
     },
     widget::{
         history,
@@ -60,15 +60,15 @@ const fn usage_column<R>(
     cell: for<'a> fn(&'a R, &'a Model) -> Cell<'a>,
     key: for<'a> fn(&'a R, &'a Model) -> Key<'a>,
 ) -> Column<R> {
-    Column { title, min: VALUE_WIDTH + 1, max: 24, drop_priority, align_right: true, cell, key }
+    column(title, VALUE_WIDTH + 1..=24).priority(drop_priority).right().sorted(cell, key)
 }
 
-pub(super) fn total(row: &impl HasUsage, model: &Model, metric: Metric) -> UsageTotal {
+fn total(row: &impl HasUsage, model: &Model, metric: Metric) -> UsageTotal {
     model.store().usage_of(&row.usage_subject(model), metric, model.now)
 }
 
-pub(super) fn key(row: &impl HasUsage, model: &Model, metric: Metric) -> Key<'static> {
-    Key::Number(total(row, model, metric).measurement.sort_key())
+pub(crate) fn key(row: &impl HasUsage, model: &Model, metric: Metric) -> Key<'static> {
+    Key::Largest(total(row, model, metric).measurement.sort_key().saturating_neg())
 }
 
 /// Returns the color for a value, which depends on the task that is closest to its limit.
@@ -113,12 +113,26 @@ fn cpu_cell(row: &impl HasUsage, model: &Model) -> Cell<'static> {
 }
 
 /// Returns a meter of the share of its limit that the busiest task uses.
-pub(super) fn limit_cell(row: &impl HasUsage, model: &Model, metric: Metric) -> Cell<'static> {
+pub(crate) fn limit_cell(row: &impl HasUsage, model: &Model, metric: Metric) -> Cell<'static> {
     total(row, model, metric).max_limit_ratio.map_or(Cell::dim(""), Cell::meter)
 }
 
-pub(super) fn limit_key(row: &impl HasUsage, model: &Model, metric: Metric) -> Key<'static> {
-    Key::Number(total(row, model, metric).max_limit_ratio.map_or(1, |ratio| (ratio * -1e4) as i64))
+pub(crate) fn limit_key(row: &impl HasUsage, model: &Model, metric: Metric) -> Key<'static> {
+    Key::largest_first(total(row, model, metric).max_limit_ratio)
+}
+
+pub(crate) fn reserved_cell(row: &impl HasUsage, model: &Model, metric: Metric) -> Cell<'static> {
+    Cell::dim(total(row, model, metric).reserved.map(|n| metric.format(n)).unwrap_or_default())
+}
+
+pub(crate) fn reserved_key(row: &impl HasUsage, model: &Model, metric: Metric) -> Key<'static> {
+    Key::largest_first(total(row, model, metric).reserved)
+}
+
+pub(crate) fn rate_cell(row: &impl HasUsage, model: &Model, metric: Metric) -> Cell<'static> {
+    let measurement = total(row, model, metric).measurement;
+    let value = measurement.format(metric);
+    if measurement.current().is_some() { Cell::dim(value) } else { Cell::routine(value) }
 }
 
 fn is_usage_column<R>(column: &Column<R>) -> bool {

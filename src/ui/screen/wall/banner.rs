@@ -1,4 +1,4 @@
-//! The top of every page: the worst state in large letters, and the current problems below it.
+//! The top of every page: the worst object or state in large letters, and the problems below it.
 
 use std::cmp::Reverse;
 
@@ -42,33 +42,56 @@ pub(super) fn draw(all: &[Assessment<'_>], max_rows: u16, area: Rect, buf: &mut 
     let level = worst.status.level();
     let style = level.fill(&appearance.theme).add_modifier(Modifier::BOLD);
     buf.set_style(banner, style);
-    let needs_name = worst.status.is_outdated() || all.len() > 1 && level > Level::Ok;
-    let name = cluster_name(worst.cluster, all.len());
-    let headlines = worst.headlines();
-    let named = format!("{name} {}", headlines[0]);
     // The size doesn't depend on the number of problems.
     let height = (area.height - max_rows).saturating_sub(1);
-    let enlarge = |headline: &String| {
+    let enlarge = |headline: &str| {
         let text = BigText::new(headline)?;
         let scale = text.max_scale(area.width.saturating_sub(2), height, appearance.ascii);
         (scale > 0).then_some((text, scale))
     };
-    let large = headlines.iter().find_map(enlarge);
-    let min_scale = large.as_ref().map_or(1, |(_, scale)| (*scale).min(2));
-    let large_named = enlarge(&named).filter(|(_, scale)| needs_name && *scale >= min_scale);
-    let (caption, y) = match (&large_named, &large) {
-        (None, None) => {
-            let text = if needs_name { &named } else { &headlines[0] };
-            (format!("{} {text}", level.glyph()), banner.y + banner.height / 2)
+
+    let choices = headlines(worst, all);
+    let enlarged = choices.iter().find_map(|(large, small)| Some((enlarge(large)?, small)));
+    let (large, caption, y) = match enlarged {
+        Some((large, small)) => {
+            (Some(large), small.clone(), banner.bottom() - u16::from(!small.is_empty()))
         }
-        (None, Some(_)) if needs_name => (name, banner.bottom() - 1),
-        _ => (String::new(), banner.bottom()),
+        None => {
+            let (large, small) = &choices[0];
+            let text = format!("{} {large}  {small}", level.glyph());
+            (None, text.trim_end().to_owned(), banner.y + banner.height / 2)
+        }
     };
-    if let Some((text, scale)) = large_named.or(large) {
+    if let Some((text, scale)) = large {
         text.draw(scale, Rect { height: y - banner.y, ..banner }, buf, style);
     }
     let caption = Line::raw(text::truncate_words(&caption, area.width.into())).centered();
     caption.render(Rect { y, height: 1, ..area }.intersection(banner), buf);
+}
+
+/// Returns the possible headlines, the most informative first. Each has its large and its small text.
+fn headlines(worst: &Assessment<'_>, all: &[Assessment<'_>]) -> Vec<(String, String)> {
+    let states = worst.headlines();
+    let needs_cluster =
+        worst.status.is_outdated() || all.len() > 1 && worst.status.level() > Level::Ok;
+    let cluster = needs_cluster.then(|| cluster_name(worst.cluster, all.len()));
+    let count: usize = all.iter().map(|each| each.cluster.active_problems().count()).sum();
+    let faults = (count > 1 && !worst.status.is_outdated()).then(|| format!("{count} problems"));
+    let caption = |first: Option<&str>| {
+        Vec::from_iter([first, cluster.as_deref(), faults.as_deref()].into_iter().flatten())
+            .join("  ·  ")
+    };
+
+    let names = &worst.cluster.model.names;
+    let object = worst.worst_object().map(|name| names.title(&text::clean(name), usize::MAX));
+    let mut choices = Vec::new();
+    if let Some(name) = &object {
+        choices.push((name.clone(), caption(Some(&states[0]))));
+    } else if let Some(cluster) = &cluster {
+        choices.push((format!("{cluster} {}", states[0]), String::new()));
+    }
+    choices.extend(states.into_iter().map(|state| (state, caption(object.as_deref()))));
+    choices
 }
 
 /// Returns the reason why a cluster's data is missing or old, if it is.

@@ -348,6 +348,25 @@ impl<'a> Assessment<'a> {
         }
     }
 
+    /// Returns the name of the site or the object that gives the cluster its status.
+    pub fn worst_object(&self) -> Option<&'a str> {
+        if self.status.is_outdated() || !matches!(self.status, Status::Problem(..)) {
+            return None;
+        }
+        let site = self.sites.iter().find(|(site, state)| self.site(site, *state) == self.status);
+        if let Some((site, _)) = site {
+            return Some(&site.address);
+        }
+
+        let has_status = |problem: &&Problem| {
+            let service = problem.subject.service().cloned().map(Subject::Service);
+            let subject = service.as_ref().unwrap_or(&problem.subject);
+            *subject != Subject::Other && self.subjects.get(subject) == Some(&self.status)
+        };
+        let mut problems = self.cluster.active_problems().flat_map(Problem::with_related);
+        problems.find(has_status).map(|problem| &*problem.object)
+    }
+
     /// Returns the texts that the banner can show for the status, the most informative first.
     pub fn headlines(&self) -> Vec<String> {
         let count = |rules: &[RuleId]| {

@@ -142,7 +142,7 @@ fn activation_notes_the_major_version_that_it_starts_on_the_data() {
     setup.cluster.last().image = "db:2".into();
     Arc::make_mut(&mut setup.cluster.tasks[0].spec).template += 1;
 
-    let note = expected!(MajorVersionChanges, "db", "version 1 to 2", "data in data");
+    let note = expected!(MajorVersionChanges, "db", "Version 2", "data in data");
     assert!(note.is_in(&risks(&setup.plan_for_worker("pause", Availability::Active))));
 }
 
@@ -254,7 +254,20 @@ fn list_of_routes_has_one_row_for_a_range_of_ports() {
 }
 
 #[test]
-fn major_version_is_noted_only_for_a_service_that_keeps_data() {
+fn harm_that_cannot_be_undone_is_the_first_warning() {
+    let mut setup = Setup::new(1, &[volume()]);
+    setup.spec["TaskTemplate"]["ContainerSpec"]["Image"] = "db:16.4".into();
+    setup.spec["UpdateConfig"] = json!({ "Order": "start-first" });
+    let risks = setup.risks(&Change::Image("db:18.6".into()));
+    assert!(risks.len() > 1, "{risks:?}");
+    assert_eq!(risks[0].severity, Severity::Danger);
+    let permanent = risks.iter().position(|risk| risk.id == WarningId::MajorVersionChanges);
+    let milder = risks.iter().position(|risk| risk.severity < Severity::Danger);
+    assert!(permanent.is_some() && milder.is_none_or(|at| permanent < Some(at)), "{risks:?}");
+}
+
+#[test]
+fn major_version_is_a_danger_only_for_a_service_that_keeps_data() {
     let notes = |mounts: &[Value], from: &str, to: &str| {
         let mut setup = Setup::new(1, mounts);
         setup.spec["TaskTemplate"]["ContainerSpec"]["Image"] = from.into();
@@ -263,11 +276,11 @@ fn major_version_is_noted_only_for_a_service_that_keeps_data() {
         risks
     };
     let upgrade = notes(&[volume()], "db:16.4", "db:18.6");
-    assert_warnings(&upgrade, [expected!(MajorVersionChanges, "db", "16 to 18", "data in data")]);
-    assert_eq!(upgrade[0].severity, Severity::Note);
+    assert_warnings(&upgrade, [expected!(MajorVersionChanges, "db", "Version 18", "data in data")]);
+    assert_eq!(upgrade[0].severity, Severity::Danger);
     assert_warnings(
         &notes(&[bind("/srv/db")], "db:17-alpine", "db:16"),
-        [expected!(MajorVersionChanges, "db", "back to major version 16", "17", "/srv/db")],
+        [expected!(MajorVersionChanges, "db", "Version 16", "version 17", "/srv/db")],
     );
 
     for (from, to) in [

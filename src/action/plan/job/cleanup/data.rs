@@ -38,7 +38,7 @@ pub enum RemovalRefusal {
     VolumeOfPlugin(Arc<str>),
     #[error("{0} is running. Only a stopped container can be removed")]
     Running(Arc<str>),
-    #[error("{0} belongs to a task. Swarm removes it when the task leaves the history")]
+    #[error("{0} belongs to a task that has not exited")]
     OwnedBySwarm(Arc<str>),
     #[error("{0} is a helper of skep. The next read of a volume on its node removes a leftover")]
     Helper(Arc<str>),
@@ -77,6 +77,28 @@ impl Candidate {
         }
         candidates.shared_sort_by_key(|candidate| Reverse(candidate.removal.size()));
         candidates
+    }
+
+    /// Returns the candidate for `container` on `node`. That of an exited task is only ever removed
+    /// by name, because its log may explain a crash.
+    ///
+    /// # Errors
+    /// Fails unless the container is stopped, and is no helper of skep.
+    pub fn of_container(
+        node: &NodeId,
+        container: &StoredContainer,
+        store: &Store,
+    ) -> Result<Self, RemovalRefusal> {
+        let name = container.name.clone();
+        match (container.manager, container.is_stopped) {
+            (ContainerManager::Skep, _) => Err(RemovalRefusal::Helper(name)),
+            (ContainerManager::Swarm, false) => Err(RemovalRefusal::OwnedBySwarm(name)),
+            (ContainerManager::User, false) => Err(RemovalRefusal::Running(name)),
+            (_, true) => {
+                let removal = removal(node, StoredObject::Container(container.clone()), store);
+                Ok(Self { removal, blockers: Vec::new() })
+            }
+        }
     }
 
     /// Returns the candidate for `volume` on `node`, whose containers are `containers`.
@@ -196,26 +218,22 @@ impl CleanupPlan {
     /// Plans the removal of one container. Its volumes stay.
     ///
     /// # Errors
-    /// Fails unless the container is stopped, and neither Swarm's nor skep's.
+    /// Fails unless the container is stopped, and is no helper of skep.
     pub fn remove_container(
         cluster: ClusterNo,
         node: &NodeId,
         container: &StoredContainer,
         store: &Store,
     ) -> Result<Self, RemovalRefusal> {
-        let name = container.name.clone();
-        match container.manager {
-            ContainerManager::Swarm => return Err(RemovalRefusal::OwnedBySwarm(name)),
-            ContainerManager::Skep => return Err(RemovalRefusal::Helper(name)),
-            ContainerManager::User if !container.is_stopped => {
-                return Err(RemovalRefusal::Running(name));
-            }
-            ContainerManager::User => {}
-        }
-
-        let removal = removal(node, StoredObject::Container(container.clone()), store);
+        let name = &container.name;
+        let removal = Candidate::of_container(node, container, store)?.removal;
         let title = format!("remove container {name} from {}", removal.host);
-        Ok(Self::named(cluster, title, vec![removal], &name))
+        Ok(Self::named(cluster, title, vec![removal], name))
+    }
+
+    /// Plans the removal of `candidates`, and of nothing else.
+    pub fn remove_candidates(cluster: ClusterNo, candidates: &[Candidate]) -> Self {
+        Self::named(cluster, String::new(), Vec::new(), "").with_marked(candidates)
     }
 
     /// Returns a plan that the user confirms by typing `name`.

@@ -13,8 +13,6 @@ mod refusal;
 mod restart;
 mod transfer;
 
-use std::cmp::Reverse;
-
 use skep_base::{
     sort::SharedSort,
     text::{name_list, pluralize},
@@ -94,7 +92,7 @@ impl TaskPlan {
             TaskRequest::Transfer(request) => transfer::plan(cluster, request, store, now),
             TaskRequest::Browse(read) => browse::plan(cluster, read),
         }?;
-        plan.warnings.shared_sort_by_key(|warning| Reverse(warning.severity));
+        plan.warnings.shared_sort_by_key(Warning::rank);
         if plan.warnings.iter().any(|warning| warning.severity == Severity::Danger) {
             plan.confirm = ConfirmMode::Type(plan.confirm_name.clone());
         }
@@ -109,7 +107,7 @@ impl TaskPlan {
     /// Warns that the input that is waiting for skep will not reach the plan's command.
     pub fn warn_about_input(&mut self) {
         self.warnings.push(Warning::caution(WarningId::InputIgnored, INPUT_IGNORED));
-        self.warnings.shared_sort_by_key(|warning| Reverse(warning.severity));
+        self.warnings.shared_sort_by_key(Warning::rank);
     }
 
     /// Lets a transfer continue if its copy turns out to lack extended attributes or ACLs.

@@ -18,6 +18,7 @@ const MIN_WIDE_WIDTH: usize = 96;
 /// The maximum number of lines for the changes of one service, apart from its image.
 pub const MAX_LINES_PER_ROW: usize = 4;
 const SEPARATOR: &str = "; ";
+const ARROW: &str = " → ";
 
 /// The meaning of a piece of text, from which each front end derives its color.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +34,18 @@ pub enum Tone {
 pub struct TableLine(pub Vec<(Tone, String)>);
 
 impl TableLine {
+    /// Sanitizes a change such as `replicas 3 → 5`, and dims it up to the new value.
+    pub fn of_change(text: &str) -> Self {
+        let text = clean(text);
+        let mut line = Self::default();
+        let (old, new) = text.split_at(text.find(ARROW).map_or(0, |at| at + ARROW.len()));
+        if !old.is_empty() {
+            line.push(Tone::Dim, old);
+        }
+        line.push(Tone::Plain, new);
+        line
+    }
+
     pub fn text(&self) -> String {
         self.0.iter().map(|(_, text)| text.as_str()).collect()
     }
@@ -252,10 +265,13 @@ fn change_lines(change: &RowChange, width: usize) -> Vec<TableLine> {
         text += &clean(&change.suffix);
     }
 
-    let tone = if change.kind == ChangeKind::Removal { Tone::Removed } else { Tone::Plain };
     let mut lines = Vec::new();
     for part in textwrap::wrap(&text, wrap_options(room).break_words(true)) {
-        line.push(tone, part);
+        if change.kind == ChangeKind::Removal {
+            line.push(Tone::Removed, part);
+        } else {
+            line.0.extend(TableLine::of_change(&part).0);
+        }
         lines.push(std::mem::take(&mut line));
     }
     lines
