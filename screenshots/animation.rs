@@ -25,7 +25,7 @@ struct Scene {
 const SCENES: &[Scene] = &[
     Scene { keys: "", expected: "web:2.2", caption: "", frames: 0 },
     Scene {
-        keys: "↓↓↓↓↓↓↓",
+        keys: "g↓↓↓↓↓↓↓",
         expected: "GET /",
         caption: "The selected service has its live log below it",
         frames: 6,

@@ -57,7 +57,7 @@ const fn screenshot(
 const SCREENSHOTS: &[Screenshot] = &[
     Screenshot {
         scenario: "--demo=calm",
-        ..screenshot("overview", (160, 45), 4.0, "↓↓↓↓↓↓↓", 60.0)
+        ..screenshot("overview", (160, 45), 4.0, "g↓↓↓↓↓↓↓", 60.0)
     },
     screenshot("incident", (120, 36), 31.0, "", 0.5),
     Screenshot {
