@@ -16,7 +16,7 @@ const STACK: &str = "stack0";
 /// Each command, and the most requests that it may send. `logs` sends one for each of nine tasks.
 /// `nodes` checks the engine before it reads the host again, and `df` lists the owners of the logs.
 /// Each change has its own service, because a rollout in progress would cause a second plan.
-const COMMANDS: [(&str, usize); 14] = [
+const COMMANDS: [(&str, usize); 15] = [
     ("service ls", 4),
     ("service ls --filter name=SERVICE", 4),
     ("service ps SERVICE", 5),
@@ -26,6 +26,7 @@ const COMMANDS: [(&str, usize); 14] = [
     ("stack services STACK", 4),
     ("nodes", 4),
     ("df", 5),
+    ("images", 9),
     ("logs -n 20 SERVICE", 15),
     ("service scale -d -y stack0_svc0002=5", 22),
     ("service update -d -y --no-resolve-image --env-add A=1 stack0_svc0003", 22),

@@ -21,7 +21,7 @@ use crate::{
         table::{Fit, format_columns, json_text},
     },
 };
-use skep_session::{Needs, direct::DirectSession};
+use skep_session::{Needs, ServiceNeed, direct::DirectSession};
 
 /// The arguments of `skep images`.
 #[derive(Debug, clap::Args)]
@@ -122,7 +122,9 @@ pub async fn run(cx: &CommandContext<'_>, args: &ImagesArgs) -> Result<u8> {
     if args.outdated {
         return outdated::run(cx, args).await;
     }
-    let session = cx.open(Needs::everything()).await.default_exit_code(UNKNOWN)?;
+    // The rules load the tasks that they depend on.
+    let needs = Needs { services: ServiceNeed::All, ..Needs::nodes() };
+    let session = cx.open(needs).await.default_exit_code(UNKNOWN)?;
     let nodes = reach_nodes(&session, &[]).await?;
     let inventory = Inventory::read(cx, session, nodes, PruneOptions::default()).await?;
     let reads = inventory.nodes.iter().map(|node| read_disk(&inventory, node));
