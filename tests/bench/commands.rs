@@ -58,18 +58,20 @@ pub fn simulated() {
         let slow = format!("unix://{}", start_slow_link(&server.socket, size).display());
 
         let mut swarm = Swarm::prepare(&direct);
-        swarm.measure(&format!("{size}, local"), &direct);
+        // The addresses of the simulated nodes lead nowhere.
+        swarm.measure(&format!("{size}, local"), &direct, &["--manager-only"]);
         swarm.reset();
-        swarm.measure(&format!("{size}, 100 ms"), &slow);
+        swarm.measure(&format!("{size}, 100 ms"), &slow, &["--manager-only"]);
     }
 }
 
-/// Measures the test manager `SKEP_BENCH_SSH`, over whatever link and SSH config lead to it.
+/// Measures the test manager `SKEP_BENCH_SSH` with skep's default settings, over whatever link and
+/// SSH config lead to it.
 pub fn real() {
     let manager = std::env::var("SKEP_BENCH_SSH").expect("SKEP_BENCH_SSH must name a test manager");
     let host = format!("ssh://{manager}");
     let mut swarm = Swarm::prepare(&host);
-    swarm.measure("real, SSH", &host);
+    swarm.measure("real, SSH", &host, &[]);
     swarm.docker("stack rm bench");
 }
 
@@ -125,12 +127,12 @@ impl Swarm {
         path.display().to_string()
     }
 
-    fn measure(&mut self, label: &str, host: &str) {
+    fn measure(&mut self, label: &str, host: &str, flags: &[&str]) {
         for (name, own, docker) in ROWS {
             let (mut own_times, mut docker_times) = (Vec::new(), Vec::new());
             for _ in 0..RUNS {
                 let mut skep = skep_command();
-                skep.args(["--manager-only", "-H", host]).args(self.arguments(own));
+                skep.args(flags).args(["-H", host]).args(self.arguments(own));
                 // Docker asks for no confirmation either.
                 skep.args(own.contains(" -d ").then_some("--yes"));
                 own_times.push(time(skep));
