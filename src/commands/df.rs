@@ -3,7 +3,7 @@
 use anyhow::Result;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
-use skep_base::text::{clean, format_bytes};
+use skep_base::text::{clean, format_bytes, wrap_options};
 use skep_cluster::{
     NodeId,
     hosts::{DiskScope, DiskUsage, LogOwner, LogUsage, Machine, NodeDiskUsage},
@@ -14,7 +14,7 @@ use crate::{
     CommandContext,
     shared::{
         error::{UNKNOWN, WithExitCode, lookup_error},
-        output::{print, print_notices, print_wrapped},
+        output::{print, print_notices, print_wrapped, terminal_columns},
         swarm_access::report_nodes_without_ssh,
         table::{Fit, format_columns, json_text},
     },
@@ -133,11 +133,26 @@ pub fn print_findings(host: &str, usage: &Result<DiskUsage, String>) -> Result<(
         }
         Ok(usage) => {
             for log in usage.unrotated_logs() {
-                print(format!("\n{}\n", clean(&log.rotation_advice(host))))?;
+                print_rotation_advice(log, host)?;
             }
         }
     }
     Ok(())
+}
+
+/// Prints how to rotate `log`. In a terminal, the command is wrapped so that it can still be pasted.
+fn print_rotation_advice(log: &LogUsage, host: &str) -> Result<()> {
+    let Some(columns) = terminal_columns() else {
+        return print(format!("\n{}\n", clean(&log.rotation_advice(host))));
+    };
+    let (advice, command) = log.rotation_advice_and_command(host);
+    print_wrapped(&format!("\n{}\n", clean(&advice)))?;
+    let Some(command) = command else { return Ok(()) };
+
+    let options = wrap_options(columns.saturating_sub(" \\".len()));
+    let command = clean(&command);
+    let lines = textwrap::wrap(&command, options.initial_indent("  ").subsequent_indent("    "));
+    print(format!("{}\n", lines.join(" \\\n")))
 }
 
 fn table(rows: &[Row]) -> String {

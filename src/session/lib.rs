@@ -97,7 +97,7 @@ pub use registry::{
     download::{DOWNLOAD_TIMEOUT, DownloadError, DownloadEvent},
     tags::{TagSource, list_tags},
 };
-pub use sampler::{SampleSources, other_containers::OtherUsage};
+pub use sampler::SampleSources;
 pub use sessions::Sessions;
 pub use stacks::{
     StackRequest, content::read_content, drift::compare_with_deploys, export::read_stack,

@@ -61,6 +61,7 @@ mod stack_files;
 mod stacks;
 mod swapped_swarm;
 mod swarm;
+mod tables;
 mod tags;
 mod tasks;
 mod terminals;

@@ -301,11 +301,12 @@ fn prune_removes_only_the_marked_data_and_a_volume_only_with_its_container() {
 
     let marks =
         |driver: &Driver| ["[ ]", "[x]"].map(|mark| driver.screen(80, 24).matches(mark).count());
-    assert_eq!(marks(&driver), [3, 0]);
+    assert_eq!(marks(&driver), [4, 0]);
+    assert_line(&driver, 80, &["[ ]", "exited-task"]);
     driver.keys(" ");
-    assert_eq!(marks(&driver), [1, 2]);
-    driver.keys("G ");
-    assert_eq!(marks(&driver), [3, 0], "the volume can't go without its container");
+    assert_eq!(marks(&driver), [2, 2]);
+    driver.keys("Gk ");
+    assert_eq!(marks(&driver), [4, 0], "the volume can't go without its container");
 
     driver.keys("g <enter>y<enter>");
     assert!(applied(&driver).is_none());

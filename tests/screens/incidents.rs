@@ -1,10 +1,11 @@
 //! What the screens put in front during an incident, and the keys that lead to it.
 
-use skep::{cluster::TaskState, ui::Effect};
+use skep::{cluster::TaskState, session::Session, ui::Effect};
 
 use crate::{
     cluster_fixture::{cluster, shop},
     driver::Driver,
+    views::document,
 };
 
 fn selected_row(driver: &Driver) -> String {
@@ -61,6 +62,7 @@ fn repeated_events_are_one_row_until_enter_unfolds_it() {
 fn keys_of_merged_views_open_their_content_in_its_new_place() {
     for (keys, view, content) in [
         ("%", "[2 Services]", "MEM▾"),
+        ("0:mem<enter>", "[2 Services]", "MEM▾"),
         ("4%", "[4 Tasks]", "MEM▾"),
         ("M", "[3 Nodes]", "[Map]"),
         ("3,", "[3 Nodes]", "[Map]"),
@@ -73,4 +75,25 @@ fn keys_of_merged_views_open_their_content_in_its_new_place() {
         let screen = driver.screen(120, 40);
         assert!(screen.contains(view) && screen.contains(content), "{keys}\n{screen}");
     }
+}
+
+#[test]
+fn comment_alone_silences_a_problem_for_the_suggested_time() {
+    let mut driver = Driver::new(&shop(), false);
+    driver.keys("7Sann is on it<enter>");
+    let (_, request) =
+        driver.calls(Session::record_stack).pop().expect("a plan should be requested");
+    assert!(format!("{request:?}").contains("ann is on it"), "{request:?}");
+}
+
+#[test]
+fn long_name_to_confirm_leaves_room_for_the_input_and_its_error() {
+    let name = "monitoring-production_access-log-shipper-for-the-european-sites";
+    let mut driver = Driver::new(&cluster().manager("m1").service(name, 1), false);
+    driver.keys("2<delete>");
+    driver.respond_with_documents(vec![document(name, 1)]);
+    driver.keys("wrong<enter>");
+    let screen = driver.screen(80, 24);
+    assert!(screen.contains(&format!("\"{name}\"")), "{screen}");
+    assert!(screen.contains("wrong▏  does not match"), "{screen}");
 }

@@ -31,6 +31,12 @@ fn forms_have_defaults_and_choices() {
 }
 
 #[test]
+fn backup_of_a_service_is_that_of_its_only_volume() {
+    let screen = driver_after("2W").screen(80, 24);
+    assert!(screen.contains("data-") && screen.contains(".tar.gz"), "{screen}");
+}
+
+#[test]
 fn restore_offers_the_newest_backup_of_its_volume_and_rejects_bad_values() {
     let mut driver = driver_after(":volumes<enter>E");
     let names = ["20260101T000000", "20260202T000000", "old-20260303T000000"];

@@ -269,6 +269,13 @@ pub fn removes_only_the_named_containers_and_volumes(lab: &Lab) {
     let find_task = || lab.docker(1, &["ps", "-aq", "-f=name=ended", "-f=status=exited"]);
     wait(LONG_TIMEOUT, "the task has exited", || !find_task().is_empty());
     let (code, text) = skep(1, &format!("container rm {}", find_task()));
+    assert!(code == 0 && find_task().is_empty(), "{text}");
+
+    let options = "--name alive --constraint node.hostname==node1 lab/app:1.0 sleep 1000";
+    service(lab, "create", options);
+    let find_task = || lab.docker(1, &["ps", "-q", "-f=name=alive"]);
+    wait(LONG_TIMEOUT, "the task runs", || !find_task().is_empty());
+    let (code, text) = skep(1, &format!("container rm {}", find_task()));
     assert!(code == 1 && text.contains("belongs to a task") && !find_task().is_empty(), "{text}");
     ssh.assert_no_leftovers();
 }

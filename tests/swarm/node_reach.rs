@@ -275,13 +275,11 @@ pub fn manager_only_contacts_no_other_node_and_no_site(lab: &Lab) {
     tui.wait_for_line(LONG_TIMEOUT, &["crash", "crash-looping"]);
     tui.keys("3");
     tui.wait_for_line(SHORT_TIMEOUT, &["No ", "manager-only"]);
-    for (keys, title) in [
-        ("%", "Usage"),
-        ("M", "Map"),
-        (":images\r", "Images"),
-        (":volumes\r", "Volumes"),
-        ("@", "Sites"),
-    ] {
+    tui.keys("2%");
+    tui.wait_for_text(SHORT_TIMEOUT, "MEM▾");
+    for (keys, title) in
+        [("M", "Map"), (":images\r", "Images"), (":volumes\r", "Volumes"), ("@", "Sites")]
+    {
         tui.keys(keys);
         tui.wait_for_text(SHORT_TIMEOUT, &format!("{title}]"));
     }

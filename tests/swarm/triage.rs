@@ -514,7 +514,7 @@ pub fn diagnoses_lost_nodes(lab: &Lab) {
     tui.wait_for_line(SHORT_TIMEOUT, &["critical", "node5 is down", "pinned is down"]);
     tui.wait_for_text(SHORT_TIMEOUT, "related");
     // An acknowledgment survives a restart and can be removed.
-    tui.keys("a");
+    tui.keys("a\r");
     tui.wait_for_line(SHORT_TIMEOUT, &["– acked", "node5 is down"]);
     tui.quit();
     let mut tui = open_tui(lab, 1);

@@ -116,16 +116,27 @@ impl LogOwner {
 impl LogUsage {
     /// Describes a log on `host` that is not rotated, and how to rotate it.
     pub fn rotation_advice(&self, host: &str) -> String {
+        match self.rotation_advice_and_command(host) {
+            (advice, Some(command)) => format!("{advice} {command}"),
+            (advice, None) => advice,
+        }
+    }
+
+    /// Like [`Self::rotation_advice`], but returns the command at its end separately.
+    pub fn rotation_advice_and_command(&self, host: &str) -> (String, Option<String>) {
         let name = self.owner.name();
         let size = format_bytes(self.size);
+        let finding = format!("The logs of {name} take {size} on {host} and grow without limit.");
         let options = ROTATION_FLAGS.map(|(flag, value)| format!("--{flag} {value}")).join(" ");
-        let action = match self.owner {
-            LogOwner::Service(_) => {
-                format!("To rotate them: docker service update {options} {}", shell_quote(name))
+        match self.owner {
+            LogOwner::Service(_) => (
+                format!("{finding} To rotate them:"),
+                Some(format!("docker service update {options} {}", shell_quote(name))),
+            ),
+            LogOwner::Container(_) => {
+                (format!("{finding} Recreate the container with {options}"), None)
             }
-            LogOwner::Container(_) => format!("Recreate the container with {options}"),
-        };
-        format!("The logs of {name} take {size} on {host} and grow without limit. {action}")
+        }
     }
 }
 

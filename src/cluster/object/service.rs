@@ -405,6 +405,13 @@ impl Service {
         self.mounts.iter().find(|mount| mount.is_local_volume() && !mount.read_only)
     }
 
+    /// Returns the name of the service's writable local volume, if it has exactly one.
+    pub fn only_named_volume(&self) -> Option<&Arc<str>> {
+        let mut volumes = self.mounts.iter().filter(|m| m.is_local_volume() && !m.read_only);
+        let first = volumes.next().filter(|_| volumes.next().is_none())?;
+        Some(&first.source).filter(|name| !name.is_empty() && !name.contains("{{"))
+    }
+
     /// Returns the first mount of a host path to which the tasks can write data.
     /// Sockets don't count.
     pub fn writable_bind_mount(&self) -> Option<&Mount> {

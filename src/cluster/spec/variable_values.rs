@@ -27,8 +27,9 @@ static START: LazyLock<Option<Regex>> = LazyLock::new(|| {
 /// Matches the last value of a change, and what shows that the value has ended.
 static LAST_VALUE: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let value = r#"(?:"(?:[^"\\]|\\.)*"|[^ ",]*[^ ",.;:)])"#;
-    Regex::new(&format!(r"^(?<value>{value})(?: added)?(?<end>[.,;:)]*$|[.,;:)]+ | \(| by |  )"))
-        .ok()
+    // A row of a report's table ends with a bar.
+    let end = r"[.,;:)]*$|[.,;:)]+ | \(| by |  | \|$";
+    Regex::new(&format!("^(?<value>{value})(?: added)?(?<end>{end})")).ok()
 });
 
 /// The pattern of one word of a shell command. The last part may lack its closing quote if the
@@ -194,6 +195,13 @@ mod tests {
              update: docker service update --env-add LOG=debug --env-add 'A=<hidden>' \
              --env-add 'B=<hidden>' --env-add 'C=<hidden>' web"
         );
+    }
+
+    #[test]
+    fn row_of_a_table_keeps_its_end() {
+        let rows = "| web | env DEBUG 1 → 0 |\n| web | env SENHA a → b |\n| env A x → y | z |";
+        let public = "| web | env DEBUG 1 → 0 |\n| web | env SENHA changed |\n| env A changed";
+        assert_eq!(hide_described_values(rows), public);
     }
 
     #[test]

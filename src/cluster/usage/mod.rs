@@ -57,6 +57,15 @@ pub enum SampleSource {
     Prometheus,
 }
 
+/// The usage of a node that no task accounts for. The names are untrusted.
+#[derive(Debug)]
+pub struct OtherUsage {
+    /// The name and the usage of each running container outside Swarm.
+    pub containers: Vec<(Arc<str>, Sample)>,
+    /// The busiest programs outside containers, each with its percentage of one core.
+    pub processes: Vec<(String, u32)>,
+}
+
 /// The reason that a source provides no samples.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SampleError {

@@ -8,6 +8,7 @@ use skep_action::plan::{Approved, HostShellPlan, ShellPlan};
 use skep_cluster::{
     ContainerId, NodeId,
     hosts::{NodeFacts, NodeQuery},
+    usage::OtherUsage,
     wiring::{SocketCheck, SocketQuery},
 };
 use skep_engine::TerminalSize;
@@ -24,7 +25,7 @@ use crate::{
         panics::catch_panic, read_node_facts,
     },
     read_errors,
-    sampler::other_containers::{self, OtherUsage},
+    sampler::other_containers,
 };
 
 impl Session {

@@ -3,7 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
-use skep_cluster::{ContainerState, NodeId, usage::Sample};
+use skep_cluster::{
+    ContainerState, NodeId,
+    usage::{OtherUsage, Sample},
+};
 use skep_engine::{ContainerCounters, Engine};
 
 use crate::access::{NodeEngines, clock::wall_clock};
@@ -12,15 +15,6 @@ use crate::access::{NodeEngines, clock::wall_clock};
 const MAX_SAMPLED: usize = 50;
 /// The time between the two readings that give a container's rates.
 const PERIOD: Duration = Duration::from_secs(1);
-
-/// The usage of a node that no task accounts for. The names are untrusted.
-#[derive(Debug)]
-pub struct OtherUsage {
-    /// The name and the usage of each running container outside Swarm.
-    pub containers: Vec<(Arc<str>, Sample)>,
-    /// The busiest programs outside containers, each with its percentage of one core.
-    pub processes: Vec<(String, u32)>,
-}
 
 /// Returns `None` if the containers can't be listed.
 pub(crate) async fn sample(engines: &NodeEngines, node: &NodeId) -> Option<OtherUsage> {

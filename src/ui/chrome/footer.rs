@@ -44,7 +44,10 @@ impl Priority {
             | ActionKind::Palette
             | ActionKind::NextTab => Self::Essential,
             ActionKind::Create => Self::Low,
-            ActionKind::Shell | ActionKind::BrowseVolume | ActionKind::Prune => Self::Raised,
+            ActionKind::Shell
+            | ActionKind::BrowseVolume
+            | ActionKind::BackUpVolume
+            | ActionKind::Prune => Self::Raised,
             ActionKind::Activate
             | ActionKind::Drain
             | ActionKind::Scale

@@ -9,7 +9,7 @@ use skep_action::plan::cleanup::{
 use skep_base::{sort::SharedSort, text::pluralize};
 use skep_cluster::{
     ContainerId, NodeId, ServiceId, Subject,
-    hosts::{ROTATION_FLAGS, StoredContainer, StoredVolume},
+    hosts::{ROTATION_FLAGS, StoredVolume},
 };
 use skep_session::{Command, Reply, Session, StorageEvent, lifecycle::Intent};
 
@@ -21,7 +21,7 @@ use crate::{
         review::{CleanupReview, PruneRequest, PruneReview},
     },
     state::{
-        cluster::Cluster, disk_contents::DiskContents, operations::CleanupOperation,
+        cluster::Cluster, disk_contents::with_measured_size, operations::CleanupOperation,
         storage::DiskMeasurement,
     },
 };
@@ -106,7 +106,7 @@ impl Operator<'_> {
         let mut candidates = Vec::new();
         for container in containers {
             if selection.contains(&Subject::Container(node.clone(), (*container.id).into())) {
-                let measured = self.with_measured_size(node, container);
+                let measured = with_measured_size(node, container, model);
                 candidates.push(Candidate::of_container(node, &measured, model.live()));
             }
         }
@@ -116,14 +116,6 @@ impl Operator<'_> {
             }
         }
         candidates
-    }
-
-    /// Returns `container` with a size that includes its log, if the node's disk has been measured.
-    fn with_measured_size(&self, node: &NodeId, container: &StoredContainer) -> StoredContainer {
-        let contents = DiskContents::of(node, &self.cluster.model);
-        let (layer, log) = contents.map(|disk| disk.sizes_of(&container.id)).unwrap_or_default();
-        let size = container.size.or(layer).into_iter().chain(log).reduce(u64::saturating_add);
-        StoredContainer { size, ..container.clone() }
     }
 
     /// Plans the update that turns on the rotation of a service's log.
@@ -241,7 +233,7 @@ impl Operator<'_> {
         let containers = listing.ok_or("The node was not read.")?.as_ref()?;
         let container = containers.iter().find(|container| *container.id == *id.as_str());
         let container = container.ok_or("The container no longer exists.")?;
-        let container = &self.with_measured_size(node, container);
+        let container = &with_measured_size(node, container, &self.cluster.model);
         CleanupPlan::remove_container(self.cluster.no, node, container, self.cluster.model.live())
             .map_err(|refusal| format!("{refusal}."))
     }

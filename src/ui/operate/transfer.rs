@@ -1,6 +1,6 @@
 //! Opens the form of a backup, a restore, a move or an image copy.
 
-use skep_cluster::Subject;
+use skep_cluster::{Service, Subject};
 
 use super::Operator;
 use crate::popup::{ArgumentForm, Popup, prompts::transfer::TransferKind};
@@ -13,6 +13,10 @@ impl Operator<'_> {
             (TransferKind::Backup, [Subject::Volume(volume)]) => {
                 Some(ArgumentForm::backup(volume, store, self.cluster.now()))
             }
+            (TransferKind::Backup, [Subject::Service(id)]) => store
+                .service(id)
+                .and_then(Service::only_named_volume)
+                .map(|volume| ArgumentForm::backup(volume, store, self.cluster.now())),
             (TransferKind::Restore, [Subject::Volume(volume)]) => {
                 Some(ArgumentForm::restore(volume, store))
             }

@@ -1,6 +1,5 @@
 //! Draws panes and popups: borders, titles, table rows, and empty-state messages.
 
-pub(crate) mod list;
 pub(crate) mod scroll;
 pub(crate) mod search;
 

@@ -1,6 +1,6 @@
 //! The popup that shows the progress of the latest cleanup.
 
-use crossterm::event::KeyEvent;
+use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{Frame, layout::Rect};
 use skep_base::text::bar;
 use skep_config::Slot;
@@ -59,6 +59,7 @@ impl PopupBehavior for CleanupPopup {
         match below.cluster.settings.keymap.lookup(KeyContext::Plan, key).map(|action| action.kind)
         {
             Some(ActionKind::Back) => return Reaction::Cancel,
+            _ if key.code == KeyCode::Enter => return Reaction::Cancel,
             Some(ActionKind::Redraw) => return redraw(),
             Some(act) => _ = self.scroll.navigate(act),
             None => {}

@@ -16,7 +16,7 @@ use crate::{
         review::{PruneRequest, PruneReview},
     },
     screen::screen_state::ScreenState,
-    state::cluster::Cluster,
+    state::{cluster::Cluster, disk_contents::with_measured_size},
     table::{
         Table,
         columns::{Cell, Column, column},
@@ -61,12 +61,14 @@ impl PruneMarks {
         };
         let (read, unread): (Vec<NodeId>, Vec<NodeId>) =
             request.nodes.iter().cloned().partition(is_read);
-        let candidates = Candidate::list(
-            &read,
-            &storage.volumes.by_node,
-            &storage.containers,
-            cluster.model.live(),
-        );
+        let mut containers = storage.containers.clone();
+        for (node, listing) in &mut containers {
+            for container in listing.iter_mut().flatten() {
+                *container = with_measured_size(node, container, &cluster.model);
+            }
+        }
+        let candidates =
+            Candidate::list(&read, &storage.volumes.by_node, &containers, cluster.model.live());
 
         let is_marked = |removal: &Removal| {
             request.marked.iter().any(|marked| is_same(&marked.removal, removal))

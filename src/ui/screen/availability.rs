@@ -107,6 +107,9 @@ impl ScreenState<'_> {
                     || cluster.operations.has_running_job()
                     || cluster.model.live().services().any(|s| s.transfer_target().is_some())
             }
+            ActionKind::BackUpVolume if let Some(Subject::Service(id)) = self.subject() => {
+                cluster.model.store().service(&id).is_some_and(|s| s.only_named_volume().is_some())
+            }
             ActionKind::BrowseVolume | ActionKind::BackUpVolume | ActionKind::RestoreVolume => {
                 matches!(self.subject(), Some(Subject::Volume(_)))
             }

@@ -16,8 +16,8 @@ use skep_session::access::{NodeAccess, NodeAccessError};
 use crate::{
     actions::ActionKind,
     names::order::natural_cmp,
-    pane::{draw_rows_with_staleness, list::ListPane},
-    screen::{Cx, FollowUp, Handled, Screen},
+    pane::draw_rows_with_staleness,
+    screen::{Cx, FollowUp, Handled, Screen, list_pane::ListPane},
     state::{
         cluster::Cluster, containers::NodeContainers, disk_contents::DiskContents, model::Model,
     },

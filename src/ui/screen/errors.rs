@@ -21,8 +21,8 @@ use skep_triage::facts::errors::{
 
 use crate::{
     actions::ActionKind,
-    pane::{draw_rows, list::ListPane},
-    screen::{Cx, FollowUp, Handled, Screen},
+    pane::draw_rows,
+    screen::{Cx, FollowUp, Handled, Screen, list_pane::ListPane},
     state::cluster::Cluster,
     table::{
         Row, Sorting, Table,

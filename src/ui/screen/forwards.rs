@@ -8,8 +8,8 @@ use skep_session::Token;
 
 use crate::{
     actions::ActionKind,
-    pane::{draw_rows_with_staleness, list::ListPane},
-    screen::{Count, Cx, Handled, Screen},
+    pane::draw_rows_with_staleness,
+    screen::{Count, Cx, Handled, Screen, list_pane::ListPane},
     state::{cluster::Cluster, forwards::OpenForward},
     table::{
         Row, Sorting, Table,

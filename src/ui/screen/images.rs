@@ -11,8 +11,8 @@ use skep_config::Slot;
 use crate::{
     actions::{ActionKind, KeyContext},
     names::{image, order::natural_cmp},
-    pane::{draw_rows, list::ListPane},
-    screen::{Cx, Screen, volumes::name_list_cell},
+    pane::draw_rows,
+    screen::{Cx, Screen, list_pane::ListPane, volumes::name_list_cell},
     state::cluster::Cluster,
     table::{
         Row, Sorting, Table,

@@ -14,6 +14,7 @@ pub(crate) mod fixture;
 pub(crate) mod forwards;
 pub(crate) mod generic_list;
 pub(crate) mod images;
+mod list_pane;
 pub(crate) mod logs;
 pub(crate) mod map;
 pub(crate) mod navigate;

@@ -10,9 +10,10 @@ use skep_cluster::{
 use skep_config::Slot;
 
 use crate::{
-    pane::{draw_rows, list::ListPane, unavailable_message},
+    pane::{draw_rows, unavailable_message},
     screen::{
         Count, Cx, Screen,
+        list_pane::ListPane,
         overview::node_meters,
         usage::columns::{HasUsage, draw_notice},
     },

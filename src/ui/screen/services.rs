@@ -20,9 +20,10 @@ use skep_triage::{Severity, facts::sites::Figures};
 
 use crate::{
     actions::ActionKind,
-    pane::{list::ListPane, unavailable_message},
+    pane::unavailable_message,
     screen::{
         Count, Cx, Screen,
+        list_pane::ListPane,
         problems::format,
         usage::columns::{
             self as usage, HasUsage, cpu_column, draw_rows_with_usage, memory_column,

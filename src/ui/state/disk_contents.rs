@@ -4,7 +4,7 @@ use skep_action::plan::cleanup::Candidate;
 use skep_base::text::{format_bytes, pluralize};
 use skep_cluster::{
     NodeId,
-    hosts::{Disk, DiskUsage, sum_bytes},
+    hosts::{Disk, DiskUsage, StoredContainer, sum_bytes},
 };
 use skep_config::Slot;
 
@@ -162,4 +162,16 @@ impl<'m> DiskContents<'m> {
             }
         }
     }
+}
+
+/// Returns `container` with a size that includes its log, if the node's disk has been measured.
+pub(crate) fn with_measured_size(
+    node: &NodeId,
+    container: &StoredContainer,
+    model: &Model,
+) -> StoredContainer {
+    let contents = DiskContents::of(node, model);
+    let (layer, log) = contents.map(|disk| disk.sizes_of(&container.id)).unwrap_or_default();
+    let size = container.size.or(layer).into_iter().chain(log).reduce(u64::saturating_add);
+    StoredContainer { size, ..container.clone() }
 }

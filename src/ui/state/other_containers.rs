@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-use skep_cluster::{NodeId, Timestamp, usage::SAMPLE_STALE_AFTER};
-use skep_session::{OtherUsage, Session};
+use skep_cluster::{
+    NodeId, Timestamp,
+    usage::{OtherUsage, SAMPLE_STALE_AFTER},
+};
+use skep_session::Session;
 
 use crate::state::cluster::Cluster;
 

@@ -37,6 +37,8 @@ const LABEL_WIDTHS: (usize, usize) = (8, 40);
 /// longer table is measured on a sample, and keeps its blank columns.
 const MAX_MEASURED_ROWS: usize = 500;
 const SAMPLE_SIZE: usize = 40;
+/// A reason that would be cut to less than this is left to the banner.
+const MIN_READABLE_REASON_WIDTH: usize = 12;
 /// The reason for a row's trouble covers the image rather than have less room than this.
 const MIN_REASON_WIDTH: usize = 20;
 
@@ -438,6 +440,9 @@ impl<'a> Grid<'_, 'a> {
 
         let total = usize::from(body.width).saturating_sub(widths::MARGIN);
         let offset = self.reason_offset(cells, placements, total, widest).min(total);
+        if total - offset < widest.min(MIN_READABLE_REASON_WIDTH) {
+            return;
+        }
         let placement = Placement { offset, width: total - offset, has_only_tags: false };
         for ((_, line), glyph) in self.row_areas(body).zip(glyphs) {
             let Some(reason) = &glyph.reason else { continue };

@@ -530,7 +530,11 @@ impl Workspace<'_> {
 
     fn sort_by(&mut self, key: SortKey) {
         let message = self.screen_mut().rows_mut().and_then(|rows| rows.sort_by(key));
-        self.cluster.show_toast(message.unwrap_or_else(|| "This view has no such column.".into()));
+        match message {
+            Some(message) => self.cluster.show_toast(message),
+            None if key == SortKey::Memory => self.open_view(View::Usage),
+            None => self.cluster.show_toast("This view has no such column."),
+        }
     }
 
     fn sort(&mut self, reverse: bool) {

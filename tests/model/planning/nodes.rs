@@ -177,7 +177,7 @@ fn drain_of_two_nodes_counts_all_replicas_of_a_service() {
         task.node = Some(c.nodes[node].id.clone());
     }
     let drained = plan_all(&c, &["a", "b"], NodeChange::Availability(Availability::Drain));
-    let uptime = drained.outline(&c.store()).services[0].uptime.clone();
+    let uptime = drained.outline(&c.store()).services[0].uptime;
     assert!(
         matches!(uptime, skep::action::plan::Uptime::Up { up: 5, running: 8, .. }),
         "{uptime:?}"

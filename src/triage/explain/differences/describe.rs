@@ -1,6 +1,8 @@
 //! Formats an observation as the text that follows its time and the name of its object.
 
-use skep_base::text::{pluralize, truncate_end};
+use std::time::Duration;
+
+use skep_base::text::{format_age, pluralize, truncate_end};
 use skep_cluster::{
     Service, Store, Task, TaskId,
     evidence::{Confinement, Fact, Observation},
@@ -17,6 +19,13 @@ use crate::{
 
 const MAX_CHANGE_CHARS: usize = 120;
 const MAX_INLINE_QUOTE_CHARS: usize = 48;
+/// A task that takes this long to run has left a gap that is worth stating.
+const MIN_START_DELAY: Duration = Duration::from_secs(5);
+
+/// Returns how long a running task had to wait, such as for a drained node.
+fn late_start(task: &Task) -> Option<Duration> {
+    Some(task.created?.age(task.since?)).filter(|delay| *delay >= MIN_START_DELAY)
+}
 
 pub(super) fn describe(
     store: &Store,
@@ -108,7 +117,12 @@ pub(super) fn describe(
                 if *exit_code == Some(SIGTERM_EXIT_CODE) { "was stopped" } else { "crashed" };
             format!("{verb} {}{exit}", times(*count as u64))
         }
-        Fact::Restarted(id) => format!("{} was started", task(id)),
+        Fact::Restarted(id) => match store.task(id).and_then(late_start) {
+            Some(delay) => {
+                format!("{} was created, and started {} later", task(id), format_age(delay))
+            }
+            None => format!("{} was started", task(id)),
+        },
         Fact::FileWritten { path, node } => format!("{path} on {node} was written"),
     };
     text + &until

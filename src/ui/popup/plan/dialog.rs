@@ -50,7 +50,8 @@ impl ConfirmDialog<'_> {
     /// Returns the number of rows for the content and the pinned lines, including their rule.
     pub fn content_rows(&self, below: ScreenState<'_>, area: Rect) -> usize {
         let title_rows = self.title_lines(below).len().saturating_sub(1);
-        max_inner_height(area).saturating_sub(title_rows + self.hint_rows(below).len() + 1)
+        let foot_rows = self.hint_rows(below).len() + self.prompt_lines(below).len();
+        max_inner_height(area).saturating_sub(title_rows + foot_rows)
     }
 
     pub fn draw(self, below: ScreenState<'_>, frame: &mut Frame<'_>, area: Rect) {
@@ -80,10 +81,7 @@ impl ConfirmDialog<'_> {
         let mut foot = pinned.below;
         let has_warnings = !foot.is_empty();
         foot.extend(self.hint_rows(below).into_iter().map(|hints| hint_line(cluster, hints)));
-        foot.push(match self.prompt {
-            Some(prompt) => prompt.prompt_line(below, width + 1),
-            None => hint_line(cluster, vec![("Esc".to_owned(), "back".to_owned())]),
-        });
+        foot.extend(self.prompt_lines(below));
 
         // The rule also has the scroll position.
         let total = self.lines.len();
@@ -118,6 +116,13 @@ impl ConfirmDialog<'_> {
             name += &format!(" on {}", cluster.settings.name);
         }
         wrap(&text::clean(&name), usize::from(self.width).saturating_sub(4))
+    }
+
+    fn prompt_lines(&self, below: ScreenState<'_>) -> Vec<Line<'static>> {
+        match self.prompt {
+            Some(prompt) => prompt.prompt_lines(below, usize::from(self.width).saturating_sub(3)),
+            None => vec![hint_line(below.cluster, vec![("Esc".to_owned(), "back".to_owned())])],
+        }
     }
 
     /// Distributes the key hints over rows. There is always one, which sets the prompt apart.

@@ -18,8 +18,12 @@ use crate::{
     screen::screen_state::ScreenState,
     state::cluster::Cluster,
     table::rows::Navigable,
+    widget::wrap::wrap,
     widget::{line_editor::LineEditor, text},
 };
+
+/// With less room than this after the name, the input gets a line of its own.
+const MIN_INPUT_WIDTH: usize = 10;
 
 /// The state of a confirmation prompt.
 #[derive(Debug)]
@@ -137,7 +141,7 @@ impl ConfirmPrompt {
     }
 
     /// Returns the prompt line.
-    pub fn prompt_line(&self, below: ScreenState<'_>, width: usize) -> Line<'static> {
+    pub fn prompt_lines(&self, below: ScreenState<'_>, width: usize) -> Vec<Line<'static>> {
         let cluster = below.cluster;
         let key = cluster.style(Slot::Key);
         let dim = cluster.style(Slot::Dim);
@@ -158,21 +162,33 @@ impl ConfirmPrompt {
                     None => "",
                 };
                 spans.push(Span::styled(hint, cluster.style(Slot::Warn)));
-                Line::from(spans)
+                vec![Line::from(spans)]
             }
             ConfirmMode::Type(expected) => {
-                let prompt = format!(" type \"{}\" to confirm: ", text::clean(expected));
+                let mut prompt = format!(" type \"{}\" to confirm: ", text::clean(expected));
+                let mut lines = Vec::new();
+                if text::width(&prompt) + MIN_INPUT_WIDTH > width {
+                    let rows = wrap(prompt.trim(), width.saturating_sub(2));
+                    let style = cluster.style(Slot::Warn);
+                    lines.extend(
+                        rows.iter().map(|row| Line::styled(format!(" {}", row.trim()), style)),
+                    );
+                    prompt = " ".to_owned();
+                }
                 let error_text = if self.error.is_some() { "  does not match" } else { "" };
                 let used_width = text::width(&prompt) + text::width(error_text);
-                let (before, after) =
-                    visible_input(&self.input, width.saturating_sub(used_width).max(10));
-                Line::from(vec![
+                let (before, after) = visible_input(
+                    &self.input,
+                    width.saturating_sub(used_width).max(MIN_INPUT_WIDTH),
+                );
+                lines.push(Line::from(vec![
                     Span::styled(prompt, cluster.style(Slot::Warn)),
                     Span::raw(before),
                     Span::styled("▏", key),
                     Span::raw(after),
                     Span::styled(error_text, cluster.style(Slot::Critical)),
-                ])
+                ]));
+                lines
             }
         }
     }

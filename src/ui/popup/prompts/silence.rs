@@ -23,6 +23,8 @@ use crate::{
     widget::{line_editor::LineEditor, text},
 };
 
+const SHARED_DURATION: &str = "2h";
+
 #[derive(Debug)]
 pub struct SilencePrompt {
     problem: Box<Problem>,
@@ -37,7 +39,7 @@ impl SilencePrompt {
     /// Creates the prompt with the answers that `act` stands for.
     pub fn new(act: ActionKind, problem: Box<Problem>) -> Self {
         let duration = match act {
-            ActionKind::Silence => "2h",
+            ActionKind::Silence => SHARED_DURATION,
             ActionKind::Mute => "1h",
             _ => "",
         };
@@ -62,7 +64,12 @@ impl SilencePrompt {
             return Err("Advice can't be silenced for everyone.".to_owned());
         }
         let input = self.input.text().trim();
-        let (duration, comment) = input.split_once(' ').unwrap_or((input, ""));
+        // Typing replaces the suggested duration, so a comment can come alone.
+        let (duration, comment) = if input.starts_with(char::is_alphabetic) {
+            (SHARED_DURATION, input)
+        } else {
+            input.split_once(' ').unwrap_or((input, ""))
+        };
         let duration =
             parse_duration(duration).ok_or_else(|| SilenceError::Duration.to_string())?;
 

@@ -11,10 +11,9 @@ use skep_base::{
 use skep_cluster::{
     Node, NodeId, ServiceId, StatePart, Subject, Task,
     hosts::StoredVolume,
-    usage::{Measurement, Metric, Sample},
+    usage::{Measurement, Metric, OtherUsage, Sample},
 };
 use skep_config::Slot;
-use skep_session::OtherUsage;
 
 use crate::{
     names::{NameKind, order::natural_cmp},

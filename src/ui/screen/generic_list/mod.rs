@@ -9,9 +9,10 @@ use skep_cluster::{DataKind, NodeId, StatePart, Store, Subject, Timestamp};
 use skep_config::Slot;
 
 use crate::{
-    pane::{list::ListPane, unavailable_message},
+    pane::unavailable_message,
     screen::{
         Count, Cx, Screen,
+        list_pane::ListPane,
         usage::columns::{draw_rows_with_usage, sampled_rows},
     },
     state::{cluster::Cluster, model::Model},

@@ -16,9 +16,10 @@ use skep_config::Slot;
 use skep_triage::Severity;
 
 use crate::{
-    pane::{list::ListPane, unavailable_message},
+    pane::unavailable_message,
     screen::{
         Count, Cx, Screen,
+        list_pane::ListPane,
         tasks::rows::{RowsByService, SortBudget},
         usage::columns::{
             HasUsage, cpu_column, draw_rows_with_usage, memory_column, memory_limit_column,

@@ -68,10 +68,7 @@ impl Candidate {
             else {
                 continue;
             };
-            for container in containers.iter().filter(|container| container.is_removable()) {
-                let removal = removal(node, StoredObject::Container(container.clone()), store);
-                candidates.push(Self { removal, blockers: Vec::new() });
-            }
+            candidates.extend(containers.iter().flat_map(|c| Self::of_container(node, c, store)));
             let prunable = volumes.iter().map(|v| Self::of_volume(node, v, containers, store));
             candidates.extend(prunable.flatten());
         }
@@ -79,8 +76,8 @@ impl Candidate {
         candidates
     }
 
-    /// Returns the candidate for `container` on `node`. That of an exited task is only ever removed
-    /// by name, because its log may explain a crash.
+    /// Returns the candidate for `container` on `node`. It may be that of an exited task, whose log
+    /// can be large.
     ///
     /// # Errors
     /// Fails unless the container is stopped, and is no helper of skep.
@@ -228,7 +225,11 @@ impl CleanupPlan {
         let name = &container.name;
         let removal = Candidate::of_container(node, container, store)?.removal;
         let title = format!("remove container {name} from {}", removal.host);
-        Ok(Self::named(cluster, title, vec![removal], name))
+        let removals = vec![removal];
+        // The name of a task's container ends in a random ID, which is too much to type.
+        let is_task = container.manager == ContainerManager::Swarm;
+        let answer = if is_task { count_objects(&removals) } else { name.to_string() };
+        Ok(Self::named(cluster, title, removals, &answer))
     }
 
     /// Plans the removal of `candidates`, and of nothing else.
