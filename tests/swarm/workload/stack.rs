@@ -76,10 +76,11 @@ impl<'s> Stack<'s> {
         matches!(self.cell.shape.image, Image::Pulled | Image::PulledWithOldToken)
     }
 
-    /// Returns the name of one of the two versions of the image.
+    /// Returns the name of one of the two versions of the image. They use their data alike, so they
+    /// are minor versions. A new major version would rightly be a danger.
     pub fn image(&self, version: u32) -> String {
         let owner = if self.is_pulled() { &self.site.registry.address } else { "local" };
-        format!("{owner}/{}:{version}", self.name)
+        format!("{owner}/{}:1.{version}", self.name)
     }
 
     fn images(&self) -> Vec<String> {
