@@ -122,7 +122,7 @@ pub(crate) enum Handled {
 pub(crate) enum FollowUp {
     /// Opens the logs of all services that have problems.
     OpenProblemLogs,
-    /// Acknowledges, mutes or silences a problem as the action says, or takes that back.
+    /// Acknowledges, mutes or silences a problem, depending on the action, or undoes that.
     Suppress(ActionKind, Box<skep_triage::Problem>),
     /// Starts one of a problem's steps.
     Step(Box<skep_triage::NextStep>),

@@ -496,7 +496,7 @@ impl Screens {
         let sidebar = sidebar.unwrap_or_default();
         let [sites_area, problems, charts] = [sidebar.sites, sidebar.problems, sidebar.charts]
             .map(|area| Some(clip(area)).filter(|area| area.height > 2));
-        self.preview.has_charts_beside.set(charts.is_some());
+        self.preview.has_charts_pane.set(charts.is_some());
         if let Some(area) = sites_area {
             sidebar::draw_sites(cluster, &sites, frame, area);
         }

@@ -13,7 +13,7 @@ const MAX_STEP_INTERVAL: Duration = Duration::from_secs(300);
 /// The start of an update can be recorded up to this long before the change that causes it.
 const MAX_START_LEAD: Duration = Duration::from_secs(2);
 
-/// What a row stands for besides its own entry.
+/// The other entries that a row represents.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Fold {
     /// The entry is the latest of this many that are alike.

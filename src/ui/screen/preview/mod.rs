@@ -111,7 +111,7 @@ pub(crate) struct Preview {
     /// The requests of the service, while something shows them.
     pub traffic: Option<SiteTraffic>,
     /// Whether the last frame had the object's charts in a pane of their own.
-    pub has_charts_beside: Cell<bool>,
+    pub has_charts_pane: Cell<bool>,
     /// The service's stored specs, newest first.
     specs: Vec<SpecVersion>,
     specs_reply: Reply<Result<Box<ServiceHistory>, String>>,
@@ -229,7 +229,7 @@ impl Preview {
     /// Returns the object whose usage the preview shows.
     pub fn sampled_subject(&self) -> Option<Subject> {
         let is_charted = (matches!(self.tab(), Tab::Charts | Tab::Tasks)
-            || self.has_charts_beside.get())
+            || self.has_charts_pane.get())
             && self.settles_at.is_none()
             && !self.is_paused;
         self.subjects.first().filter(|_| is_charted).cloned()
@@ -329,8 +329,7 @@ impl Preview {
         let version = service.version;
         let is_compared = has_versions_to_compare(service, cluster.model.now);
         let store = cluster.model.store();
-        let needs_traffic =
-            is_compared || self.tab() == Tab::Charts || self.has_charts_beside.get();
+        let needs_traffic = is_compared || self.tab() == Tab::Charts || self.has_charts_pane.get();
         if needs_traffic && self.traffic.as_ref().is_none_or(|traffic| !traffic.is_latest(store)) {
             let periods = [FIGURES_PERIOD, charts::PERIOD];
             self.traffic = SiteTraffic::of_service(store, &id, periods, USAGE_HISTORY_LEN);

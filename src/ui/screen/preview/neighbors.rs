@@ -64,7 +64,7 @@ impl Preview {
 
     fn draw_neighbor(&self, tab: Tab, cluster: &Cluster, frame: &mut Frame<'_>, area: Rect) {
         if tab == Tab::Charts {
-            self.has_charts_beside.set(true);
+            self.has_charts_pane.set(true);
             return charts::draw_pane(cluster, self.charted(cluster), frame, area);
         }
 
